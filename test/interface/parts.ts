@@ -1,6 +1,5 @@
 /** The interface that the manual and `--help` show, and the operations that journals name, one line for each part. As a program: adds new parts to held.txt. */
 
-import { idAmong } from '../../src/moves/stages/earlier-releases/former-ids.ts'
 import { globSync, readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import type { Command } from 'commander'
@@ -17,6 +16,7 @@ import { inventorySchema } from '../../src/inventory/schema.ts'
 import { tables } from '../../src/library/builtin.ts'
 import { fromAnyState } from '../../src/library/for-engine.ts'
 import * as steps from '../../src/library/steps.ts'
+import { idAmong } from '../../src/moves/stages/earlier-releases/former-ids.ts'
 import { eventKinds, eventLineSchema } from '../../src/report/json-renderer.ts'
 import { unpack } from '../stored/samples.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
@@ -81,8 +81,17 @@ function stepParts(name: string): string[] {
       // The manual names a stage, and not each of its steps. A wave's number depends on the cluster.
       const shown = steps.map(({ id }) => id.replace(/-\d+$/, '')).filter((id) => manual.includes(`\`${id}\``))
       const ids = steps.map(({ id }) => id)
-      const former = ['sysctls-way-back', 'agents-way-back', 'services-1', 'served-1', 'agents', 'strategy', 'clients-served']
-      if (name !== 'your-cilium') shown.push(...former.filter((id) => idAmong(ids, id) !== id).map((id) => id.replace('-1', '')))
+      const former = [
+        'sysctls-way-back',
+        'agents-way-back',
+        'services-1',
+        'served-1',
+        'agents',
+        'strategy',
+        'clients-served',
+      ]
+      if (name !== 'your-cilium')
+        shown.push(...former.filter((id) => idAmong(ids, id) !== id).map((id) => id.replace('-1', '')))
       return [
         ...shown.map((id) => `step ${name} ${id}`),
         ...steps.flatMap((step) => (step.kind === 'change' ? `operation ${step.operation.name}` : [])),

@@ -1,6 +1,5 @@
 /** A run on a cluster that has Cilium already names its harms too. */
 
-import { begun, situationIn, stagesFit } from '../support/stage-rules.ts'
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { effectiveFlags } from '../../src/cluster/k3s/effective-flags.ts'
@@ -18,6 +17,7 @@ import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { cluster, withRules } from '../cluster/firewall/cluster.ts'
 import { follow } from '../support/advice.ts'
 import { onCilium, wanting } from '../support/hosts.ts'
+import { begun, situationIn, stagesFit } from '../support/stage-rules.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
 

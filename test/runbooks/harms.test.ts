@@ -1,6 +1,5 @@
 /** With default settings, a known harm does not happen, or the run is refused before its first change. */
 
-import { presetFits } from '../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { usualValues } from '../../bench/gate/destinations.ts'
@@ -31,6 +30,7 @@ import { keepInventory, keptFacts } from '../support/kept-facts.ts'
 import { onNetwork } from '../support/on-network.ts'
 import { inRollback, judged } from '../support/rules.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
+import { presetFits } from '../support/stage-rules.ts'
 import { policy } from './spoiled.ts'
 
 type More = Parameters<typeof homePlan>[2]

@@ -1,6 +1,5 @@
 /** A database behind MetalLB, whose policy admits the LAN by ipBlock. All checks of one plan must agree on what to do. */
 
-import { addressesCanMove } from '../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { isBlocking } from '../../src/engine/model.ts'
@@ -14,6 +13,7 @@ import { follow } from '../support/advice.ts'
 import { keepInventory } from '../support/kept-facts.ts'
 import { announcedBySpeaker, balanced } from '../support/metallb-objects.ts'
 import { judgedIn, moveInPlace } from '../support/rules.ts'
+import { addressesCanMove } from '../support/stage-rules.ts'
 
 const address = '192.168.77.240'
 const fromLan: RecordedFlow = {

@@ -1,10 +1,10 @@
 /** What the end of the tunnel cuts is named, whichever stage ends it. */
 
-import { stagesFit, valuesFit } from '../support/stage-rules.ts'
 import { expect, test } from 'vitest'
 import { isBlocking } from '../../src/engine/model.ts'
 import { cluster, withRules } from '../cluster/firewall/cluster.ts'
 import { onCilium, onFlannel, wanting } from '../support/hosts.ts'
+import { stagesFit, valuesFit } from '../support/stage-rules.ts'
 
 const namesIn = (findings) => findings.filter(isBlocking).flatMap(({ accept = [] }) => accept)
 const ofValues = (values, facts) => namesIn(valuesFit(wanting(values, facts)))

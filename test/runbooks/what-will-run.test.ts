@@ -1,5 +1,5 @@
 /** People's files on the cluster of examples/home, planned from saved facts: nothing is rendered. */
-import { valuesFit } from '../support/stage-rules.ts'
+
 import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { bestRelease, versionsOf } from '../../src/cluster/cilium/releases.ts'
@@ -14,6 +14,7 @@ import { choose, planFrom } from '../../src/run/planning.ts'
 import { choosePaths } from '../../src/traffic/probes/node-paths.ts'
 import { contextWith } from '../cluster/values/chart/context.ts'
 import { onCilium } from '../support/hosts.ts'
+import { valuesFit } from '../support/stage-rules.ts'
 
 const example = loadInventory('examples/home/inventory.yaml', { checkFiles: false })
 const saved = readFileSync('examples/home/facts.json', 'utf8')

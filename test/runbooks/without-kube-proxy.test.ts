@@ -1,10 +1,10 @@
-import { stagesFit } from '../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { serviceLbBypassed } from '../../src/moves/preflight/local-addresses.ts'
 import { stagesOf } from '../../src/moves/stages/stages.ts'
 import { type Change, noKubeProxy, onCilium, onFlannel, only, tailscale, told, wanting } from '../support/hosts.ts'
+import { stagesFit } from '../support/stage-rules.ts'
 import { flag, obstacles, type Pod, pod, policy } from './spoiled.ts'
 
 const nodePorts = (range: string): Change => flag('service-node-port-range', range)

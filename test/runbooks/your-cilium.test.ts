@@ -1,5 +1,3 @@
-import { found } from '../support/stage-rules.ts'
-import { atStart } from '../../src/model/rules/judge.ts'
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { testedBuilds } from '../../src/cluster/cilium/tested.ts'
@@ -12,6 +10,7 @@ import { Marks } from '../../src/inventory/marks.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
+import { atStart } from '../../src/model/rules/judge.ts'
 import { valuesReachable } from '../../src/moves/stages/checks.ts'
 import { formsOf } from '../../src/moves/stages/forms.ts'
 import { type Stage, withOwnRestart } from '../../src/moves/stages/stage.ts'
@@ -22,6 +21,7 @@ import { defaultRunbookOf } from '../../src/run/moves.ts'
 import { exposedPortsOf } from '../../src/traffic/probes/exposed-ports.ts'
 import { routedFacts } from '../support/routed-facts.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
+import { found } from '../support/stage-rules.ts'
 
 const reachable = (context) => found([valuesReachable], context.facts, atStart(context, ['prepares-stages']))
 
@@ -278,8 +278,7 @@ test.each([
 
 test("no advice leads to a range that the file's own pool is against", () => {
   const advice = (range: string) =>
-    reachable(wanting({ ipam: { mode: 'cluster-pool', operator: { clusterPoolIPv4PodCIDRList: [range] } } }))[0]
-      ?.fix
+    reachable(wanting({ ipam: { mode: 'cluster-pool', operator: { clusterPoolIPv4PodCIDRList: [range] } } }))[0]?.fix
   expect(advice('10.42.0.0/16')).toBeUndefined()
   expect(advice('10.69.0.0/16')).toContain('cilium.podCidr in the inventory to 10.69.0.0/16')
 })

@@ -1,12 +1,13 @@
 /** A stage and its undo bring every node to their values, whatever the nodes have done meanwhile. */
-import { endStateOf } from './end-state.ts'
-import { routingAsFormerly } from '../support/former-presets.ts'
+
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { toDoText } from '../../src/report/status-text.ts'
+import { routingAsFormerly } from '../support/former-presets.ts'
 import { configKey } from './cluster/cilium.ts'
 import { powerOff, powerOn, reconcile } from './cluster/evolve.ts'
+import { endStateOf } from './end-state.ts'
 import { setValues } from './owner/deeds.ts'
 import type { Site } from './owner/site.ts'
 import { runState } from './play.ts'
@@ -186,8 +187,7 @@ test("another machine's corrected values repair the node that bad ones crash, an
   expect(await site.type('resume')).toBe('killed')
   const down = new Set<string>()
   simulation.onInstant = () => {
-    for (const [node, { stuck }] of Object.entries(site.state.cilium.agents))
-      if (stuck) down.add(node)
+    for (const [node, { stuck }] of Object.entries(site.state.cilium.agents)) if (stuck) down.add(node)
   }
   await simulation.idle(600_000)
   expect(nodesWithoutAgent(site.state)).toEqual(['a1'])

@@ -17,5 +17,8 @@ const formerly = (name: string, phases) =>
     ],
   })
 
-export const routingAsFormerly = formerly('routing-mode-change', () => [changeRouting('native'), checkRouting('native')])
+export const routingAsFormerly = formerly('routing-mode-change', () => [
+  changeRouting('native'),
+  checkRouting('native'),
+])
 export const servicesAsFormerly = formerly('kube-proxy-replacement', formerServices)

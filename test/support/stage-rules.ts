@@ -1,7 +1,8 @@
 /** What the rules about Cilium's values say in a runbook, wherever the cluster stands. No harm counts as accepted. */
+
+import { runbooks } from '../../runbooks/runbooks.ts'
 import { isOn } from '../../src/cluster/values/paths.ts'
 import { writtenValues } from '../../src/cluster/values/written.ts'
-import { runbooks } from '../../runbooks/runbooks.ts'
 import { fromAnyState } from '../../src/library/for-engine.ts'
 import { rules } from '../../src/library/rule-steps.ts'
 import { atStart, rulesFor } from '../../src/model/rules/judge.ts'
@@ -30,7 +31,11 @@ export const presetFits = (context, name, options = {}) =>
 
 export function addressesCanMove(facts, inventory, now = facts) {
   const isWanted = isOn(writtenValues(inventory.cilium), 'l2announcements.enabled')
-  return found(under('addresses-can-move'), now, atStart({ facts, inventory }, [isWanted ? 'moves-addresses' : 'prepares-stages']))
+  return found(
+    under('addresses-can-move'),
+    now,
+    atStart({ facts, inventory }, [isWanted ? 'moves-addresses' : 'prepares-stages']),
+  )
 }
 
 /** The same run after its first changes. */

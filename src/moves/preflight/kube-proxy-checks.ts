@@ -8,17 +8,13 @@ import { lacksPodOnSomeNode, localAddressNames } from './local-addresses.ts'
 export const firewalldCheck = about('firewall-services', "firewalld lets Cilium's Services pass")
 
 export function firewalldLetsCiliumServe(facts: Facts): Finding[] {
-  return onEachNode(
-    facts,
-    'firewall',
-    firewalldCheck,
-    ({ firewalld }, here) =>
-      firewalld === null
-        ? here.fine('firewalld is not active')
-        : here.warns(
-            'firewalld 1.2.1 and later can break TCP when Cilium replaces kube-proxy (cilium#35388)',
-            'switch firewalld off on this node first, or be ready to roll back',
-          ),
+  return onEachNode(facts, 'firewall', firewalldCheck, ({ firewalld }, here) =>
+    firewalld === null
+      ? here.fine('firewalld is not active')
+      : here.warns(
+          'firewalld 1.2.1 and later can break TCP when Cilium replaces kube-proxy (cilium#35388)',
+          'switch firewalld off on this node first, or be ready to roll back',
+        ),
   )
 }
 

@@ -102,7 +102,12 @@ export const fileDescribesRelease: Rule = {
     const last = valueSets(run).at(-1)
     if (last === undefined) return []
     const { cilium } = run.inventory
-    return [...releaseSame(cilium, last.version), ...imagesSame(run, last), ...keysOnce(cilium), ...(run.effects.has('prepares-stages') ? fileSafeAlone(run) : [])]
+    return [
+      ...releaseSame(cilium, last.version),
+      ...imagesSame(run, last),
+      ...keysOnce(cilium),
+      ...(run.effects.has('prepares-stages') ? fileSafeAlone(run) : []),
+    ]
   },
   reason:
     'Your own tool applies the values file after the run. It must find the same release and version there, and the values that `migrate` has added for K3s.',

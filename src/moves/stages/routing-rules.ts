@@ -1,7 +1,5 @@
 /** What a change between a tunnel and native routing needs, and what it cuts. Pure. */
 
-import { formerFlowsKept } from '../flows/checks.ts'
-import { valueSets } from './value-sets.ts'
 import { changesMtuOfRunningPods } from '../../cluster/cilium/release-table.ts'
 import { nodesBehindGateway } from '../../cluster/host/segment.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
@@ -18,10 +16,12 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, type Check, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
+import { formerFlowsKept } from '../flows/checks.ts'
 import { localNodePortsLost } from '../preflight/local-addresses.ts'
 import { nodesAcceptRoutedPods } from '../preflight/pods-accepted.ts'
 import { runAtEnd, runAtStart, yourValues } from './as-run.ts'
 import { routesDirectly, servesServices } from './stage.ts'
+import { valueSets } from './value-sets.ts'
 
 const segmentCheck = about('one-segment', 'all nodes are in the same network segment')
 

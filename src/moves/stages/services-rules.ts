@@ -1,20 +1,25 @@
 /** What stops working when Cilium serves Services, or serves them with other values. Pure. */
 
-import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
-import { hasMove } from '../../cluster/values/ends.ts'
-import { affinityCheck, firewalldCheck, firewalldLetsCiliumServe, stickyServices } from '../preflight/kube-proxy-checks.ts'
-import { nfsThroughServices } from '../preflight/volume-checks.ts'
 import { leasesStayRenewed } from '../../changes/load-balancer/leases.ts'
 import { addressesToMove } from '../../changes/load-balancer/origin.ts'
 import { releaseOf } from '../../changes/release/release-change.ts'
+import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
+import { hasMove } from '../../cluster/values/ends.ts'
 import { ciliumNodePorts } from '../../cluster/values/node-ports.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { distributionOutlivesKubeProxy } from '../../cluster/values/topology.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, newSince, orFine } from '../../model/steps/finding.ts'
 import { hostPorts } from '../preflight/host-ports.ts'
+import {
+  affinityCheck,
+  firewalldCheck,
+  firewalldLetsCiliumServe,
+  stickyServices,
+} from '../preflight/kube-proxy-checks.ts'
 import { limitsThatBegin, limitsWithoutKubeProxy } from '../preflight/kube-proxy-limits.ts'
 import { serviceLbBypassed } from '../preflight/local-addresses.ts'
+import { nfsThroughServices } from '../preflight/volume-checks.ts'
 import { runAtEnd, runSoFar } from './as-run.ts'
 import { hangsConnections } from './settings.ts'
 import { servesServices } from './stage.ts'
@@ -104,18 +109,26 @@ export const connectionsKept: Rule = {
 export const clientsTolerateChange: Rule = {
   checks: [affinityCheck, firewalldCheck],
   accepts: {
-    'volume-hangs:NAMESPACE/CLAIM': "that volume's NFS or SMB mount hangs once its server's pod is replaced, because a kernel lacks the fix for cilium#21541",
+    'volume-hangs:NAMESPACE/CLAIM':
+      "that volume's NFS or SMB mount hangs once its server's pod is replaced, because a kernel lacks the fix for cilium#21541",
   },
   about: ['serves-services', 'ends-tunnel', 'starts-tunnel'],
   step: 'stages-fit',
   reads: ['kube', 'host', 'firewall', 'obstacles'],
   find: (now, run) => [
-    ...(run.effects.has('serves-services') ? [...firewalldLetsCiliumServe(now), ...nfsThroughServices(now), stickyServices(now)] : []),
+    ...(run.effects.has('serves-services')
+      ? [...firewalldLetsCiliumServe(now), ...nfsThroughServices(now), stickyServices(now)]
+      : []),
     ...(hasMove(run) ? [] : nodePortsSame(now)),
   ],
   reason:
     "kube-proxy and Cilium do not know each other's sessions. Some kernels cannot mount a volume through Cilium's Services. Which client a policy sees behind a NodePort depends on the routing, and on who serves Services.",
   remedy: "Tell the users of these Services, update the kernel, or let pods use the Service's own name.",
   restsOn: { report: 'cilium#21541, cilium#35388' },
-  examples: [{ fires: { 'values.kubeProxyReplacement': true, 'kube.services.0.sticky': true }, remedy: { 'kube.services.0.sticky': false } }],
+  examples: [
+    {
+      fires: { 'values.kubeProxyReplacement': true, 'kube.services.0.sticky': true },
+      remedy: { 'kube.services.0.sticky': false },
+    },
+  ],
 }

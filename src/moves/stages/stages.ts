@@ -1,11 +1,11 @@
 /** The stages from the cluster as it is to the person's values. Pure. */
 
-import { markOf } from '../../cluster/values/routing-values.ts'
 import { releaseOf } from '../../changes/release/release-change.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { testedBuilds } from '../../cluster/cilium/tested.ts'
 import { isNative, valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { differences, isOn, taken, type Values } from '../../cluster/values/paths.ts'
+import { markOf } from '../../cluster/values/routing-values.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { isOfStage } from '../../model/earlier-releases/stages.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'

@@ -1,4 +1,3 @@
-import { addressesCanMove } from '../../support/stage-rules.ts'
 import { expect, test } from 'vitest'
 import { isBlocking } from '../../../src/engine/model.ts'
 import {
@@ -9,6 +8,7 @@ import {
   metalLbProgram,
 } from '../../support/metallb-objects.ts'
 import { someInventory } from '../../support/some-facts.ts'
+import { addressesCanMove } from '../../support/stage-rules.ts'
 import { factsWith, lan, programs, usual } from './cluster.ts'
 
 const web = balanced('shop/lb', '192.168.77.240')

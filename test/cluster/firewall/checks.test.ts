@@ -1,4 +1,3 @@
-import { begun, situationIn, stagesFit } from '../../support/stage-rules.ts'
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { firewallKept, firewallKeptAfterMove } from '../../../src/cluster/firewall/checks.ts'
@@ -8,6 +7,7 @@ import { withAccepted } from '../../../src/model/steps/finding.ts'
 import { foundInPlace, policy } from '../../runbooks/spoiled.ts'
 import { follow } from '../../support/advice.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
+import { begun, situationIn, stagesFit } from '../../support/stage-rules.ts'
 import { closedNodePort, cluster, hostRouting, moved, namesIn, told, withoutKubeProxy, withRules } from './cluster.ts'
 
 const name = 'outside -> open:nodes:30080/tcp'

@@ -1,5 +1,5 @@
 /** The firewall commands of a plan run as printed, in a network namespace of their own. The next plan reads the kernel's rules. */
-import { stagesFit } from '../../support/stage-rules.ts'
+
 import { expect, test, vi } from 'vitest'
 import { collect } from '../../../src/collect/collect.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
@@ -11,6 +11,7 @@ import { foundInPlace } from '../../runbooks/spoiled.ts'
 import { ufwRoot } from '../../setup/tools.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
 import { runningOn } from '../../support/on-network.ts'
+import { stagesFit } from '../../support/stage-rules.ts'
 import { dropped, ofKubeRouter } from './wired.ts'
 
 vi.setConfig({ testTimeout: 600_000 })

@@ -1,4 +1,3 @@
-import { valuesFit } from '../../support/stage-rules.ts'
 import { expect, test } from 'vitest'
 import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
 import { kernelOptions } from '../../../src/cluster/host/kernel-checks.ts'
@@ -6,6 +5,7 @@ import { nodeProblems } from '../../../src/cluster/values/chart/node-rules.ts'
 import { envoy } from '../../../src/moves/stages/envoy.ts'
 import { onCilium } from '../../support/hosts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
+import { valuesFit } from '../../support/stage-rules.ts'
 import { contextWith } from '../values/chart/context.ts'
 
 const name = ['proxy-unreachable:shop/own']

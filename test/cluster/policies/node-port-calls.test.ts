@@ -1,4 +1,3 @@
-import { stagesFit } from '../../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
 import { policiesSame } from '../../../src/cluster/policies/checks.ts'
 import { corrected } from '../../../src/cluster/policies/corrections.ts'
@@ -12,6 +11,7 @@ import { withPresentWorkloads } from '../../../src/traffic/flows/recorder.ts'
 import { flag } from '../../runbooks/spoiled.ts'
 import { noKubeProxy, onCilium, wanting } from '../../support/hosts.ts'
 import { someInventory } from '../../support/some-facts.ts'
+import { stagesFit } from '../../support/stage-rules.ts'
 import { cluster, recorded } from '../../traffic/flows/shop.ts'
 
 const call = 'pod:shop/web at:192.168.77.12 6 30432 - 1 0'

@@ -1,4 +1,3 @@
-import { stagesFit } from '../../support/stage-rules.ts'
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
@@ -17,6 +16,7 @@ import { choosePaths } from '../../../src/traffic/probes/node-paths.ts'
 import { locate } from '../../../src/traffic/probes/pairs.ts'
 import { onNetwork } from '../../support/on-network.ts'
 import { someInventory } from '../../support/some-facts.ts'
+import { stagesFit } from '../../support/stage-rules.ts'
 
 const inPlace = { kind: 'in-place' }
 const encryption = { enabled: true, type: 'wireguard' }

@@ -1,9 +1,9 @@
-import { presetFits } from '../../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
 import { routedByTunnel, routingInForce } from '../../../src/cluster/values/routing-checks.ts'
 import type { Finding } from '../../../src/engine/model.ts'
 import { route, routedFacts, someValues } from '../../support/routed-facts.ts'
 import { someInventory } from '../../support/some-facts.ts'
+import { presetFits } from '../../support/stage-rules.ts'
 
 const levels = (findings: readonly Finding[]) => findings.map(({ level }) => level)
 
@@ -64,9 +64,7 @@ describe("the release's own values in a change of the routing", () => {
     const facts = routedFacts('native')
     expect(problems(judged(facts, 'tunnel'))).toEqual([])
     facts.kube.cilium.chart = { by: 'helm', version: '1.16.8', values: someValues('native') }
-    expect(problems(judged(facts, 'tunnel'))).toMatchObject([
-      { accept: ['large-packets-lost'] },
-    ])
+    expect(problems(judged(facts, 'tunnel'))).toMatchObject([{ accept: ['large-packets-lost'] }])
     facts.kube.cilium.chart.version = null
     expect(levels(problems(judged(facts, 'tunnel')))).toEqual(['warns'])
   })

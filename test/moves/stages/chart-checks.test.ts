@@ -1,4 +1,3 @@
-import { valuesFit } from '../../support/stage-rules.ts'
 import { expect, test } from 'vitest'
 import type { Rendering } from '../../../src/cluster/values/chart/facts.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
@@ -10,6 +9,7 @@ import { planAgain } from '../../../src/run/plan-check.ts'
 import { choose, planFrom } from '../../../src/run/planning.ts'
 import { contextWith } from '../../cluster/values/chart/context.ts'
 import { someFacts } from '../../support/some-facts.ts'
+import { valuesFit } from '../../support/stage-rules.ts'
 
 /** As if helm had said this to every set of values. */
 function answered(context: PlanningContext, said: Partial<Rendering> = {}, apiVersions: string[] = []) {

@@ -1,7 +1,5 @@
 /** What the values need of the cluster: objects, ports, the Gateway API, and masquerading. */
 
-import { chartFindsObjects } from '../../../src/moves/stages/chart-needs.ts'
-import { begun, found, situationIn, valuesFit } from '../../support/stage-rules.ts'
 import { describe, expect, test } from 'vitest'
 import { KubeError } from '../../../src/access/kube/errors.ts'
 import type { Rendering } from '../../../src/cluster/values/chart/facts.ts'
@@ -11,11 +9,13 @@ import { isBlocking } from '../../../src/engine/model.ts'
 import { withPodCidr } from '../../../src/inventory/move.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
 import type { PlanningContext } from '../../../src/model/steps/declare.ts'
+import { chartFindsObjects } from '../../../src/moves/stages/chart-needs.ts'
 import { withNeeded } from '../../../src/moves/stages/render.ts'
 import { valueSets } from '../../../src/moves/stages/value-sets.ts'
 import { contextWith } from '../../cluster/values/chart/context.ts'
 import { onCilium } from '../../support/hosts.ts'
 import { someFacts } from '../../support/some-facts.ts'
+import { begun, found, situationIn, valuesFit } from '../../support/stage-rules.ts'
 
 /** As if helm had said this to every set of values. */
 function rendered(context: PlanningContext, said: Partial<Rendering>): PlanningContext {
@@ -82,7 +82,9 @@ describe('objects', () => {
   test('the latest facts count, and not those of the plan', async () => {
     const [planned, now] = [await withSecret({ data }), await withSecret()]
     for (const run of [situationIn(planned), begun(situationIn(planned))])
-      expect([planned, now].map(({ facts }) => found([chartFindsObjects], facts, run).filter(isBlocking).length)).toEqual([0, 1])
+      expect(
+        [planned, now].map(({ facts }) => found([chartFindsObjects], facts, run).filter(isBlocking).length),
+      ).toEqual([0, 1])
   })
 
   test('an answer for other keys is none', async () => {

@@ -1,9 +1,10 @@
 /** Values that harm only beside what a cluster has already. */
-import { stagesFit } from '../../support/stage-rules.ts'
+
 import { expect, test } from 'vitest'
 import { policiesStayOn } from '../../../src/cluster/values/policies-off.ts'
 import { about, newSince } from '../../../src/model/steps/finding.ts'
 import { onCilium, wanting } from '../../support/hosts.ts'
+import { stagesFit } from '../../support/stage-rules.ts'
 
 const namesIn = (findings) => findings.flatMap(({ accept = [] }) => accept)
 

@@ -1,4 +1,3 @@
-import { valuesFit } from '../../support/stage-rules.ts'
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -19,6 +18,7 @@ import { choose, planFrom, withChart } from '../../../src/run/planning.ts'
 import { contextWith } from '../../cluster/values/chart/context.ts'
 import { helm } from '../../setup/tools.ts'
 import { someFacts } from '../../support/some-facts.ts'
+import { valuesFit } from '../../support/stage-rules.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'chart-'))
 const path = join(folder, 'cilium.tgz')

@@ -1,4 +1,3 @@
-import { preflightOf } from '../../support/rules.ts'
 import { describe, expect, test } from 'vitest'
 import { flowNameOf } from '../../../src/cluster/pods/workload.ts'
 import { flowsKept } from '../../../src/moves/flows/checks.ts'
@@ -9,6 +8,7 @@ import { readWorkloads } from '../../../src/traffic/flows/recorder.ts'
 import { parseTable } from '../../../src/traffic/flows/table.ts'
 import { rangesOf } from '../../../src/traffic/flows/watch-list.ts'
 import { noKubeProxy, onCilium, told as toldInPreflight, wanting } from '../../support/hosts.ts'
+import { preflightOf } from '../../support/rules.ts'
 import { someInventory } from '../../support/some-facts.ts'
 import { cluster, nowMs, recorded, table } from './shop.ts'
 

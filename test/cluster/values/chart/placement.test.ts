@@ -1,6 +1,6 @@
-import { valuesFit } from '../../../support/stage-rules.ts'
 import { expect, test } from 'vitest'
 import { someFacts } from '../../../support/some-facts.ts'
+import { valuesFit } from '../../../support/stage-rules.ts'
 import { contextWith } from './context.ts'
 
 const role = 'node-role.kubernetes.io/'
