@@ -11,7 +11,7 @@
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, isDone, unsettled } from '../src/library/steps.ts'
-import { datastoreBackup, quiet, startWithFlannel, stopForFlannel } from './shared.ts'
+import { datastoreBackup, startWithFlannel, stopForFlannel } from './shared.ts'
 
 const goal = 'recovery'
 const everyNode = { includeUnreachable: true }
@@ -35,7 +35,7 @@ export const ciliumCrashloopRecovery = defineRunbook({
         builtin['nothing-ends'](),
       ]),
       phase('safety', 'Safety', [builtin.backup(everyNode), datastoreBackup]),
-      quiet,
+      phase('quiet', 'Quiet', [builtin.quiet()]),
       phase('release', 'Remove the release', [builtin['cilium-release'](), builtin['former-guards'](everyNode)]),
       ...(flannelRuns ? [] : stopForFlannel),
       phase('clean', 'Clean', [builtin['cilium-leftovers'](everyNode)]),

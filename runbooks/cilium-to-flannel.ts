@@ -7,7 +7,7 @@
  */
 import { defineRunbook, phase, type RunbookContext, type Step } from '../src/library/authoring.ts'
 import { builtin, isDone, standingOf } from '../src/library/steps.ts'
-import { evidenceBefore, quietBeforeRestart, safety, startWithFlannel, stopForFlannel, verification } from './shared.ts'
+import { evidenceBefore, safety, startWithFlannel, stopForFlannel, verification } from './shared.ts'
 
 const goal = 'flannel'
 
@@ -29,14 +29,12 @@ export const ciliumToFlannel = defineRunbook({
       builtin['inventory-complete']({ goal }),
       builtin['control-plane-whole']({ goal }),
       builtin['k3s-as-expected']({ goal }),
-      builtin['cilium-removable'](),
       builtin['rule-sets']({ goal }),
       builtin['nobody-interferes']({ goal }),
-      builtin['pods-can-move']({ goal }),
     ]),
     evidenceBefore,
     safety,
-    quietBeforeRestart,
+    phase('quiet', 'Quiet', [builtin.quiet(), builtin['start-held']()]),
     phase('uninstall', 'Uninstall Cilium', [builtin['jobs-done'](), builtin['cilium-uninstalled']()]),
     ...stopForFlannel,
     phase('clean', 'Clean', [ifInCommit(context, builtin['keeper-removed']()), builtin['cilium-leftovers']()]),

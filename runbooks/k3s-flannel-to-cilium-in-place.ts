@@ -14,7 +14,6 @@ import { evidenceBefore, isMoved, moveChecks, moved, safety, verification } from
 
 export const inPlaceChecks = [
   moveChecks({ besideFlannel: true }), // check K3s, the hosts, the firewalls and the policies, as every move does
-  builtin['handover-fits'](), // check that Cilium can take over each running pod with the interface that it has
 ]
 
 export const inPlace = [

@@ -26,10 +26,7 @@ export const flannelToCiliumLive = defineRunbook({
       ),
   }),
   phases: ({ inventory, options: { policies } }) => [
-    phase('checks', 'Checks', [
-      moveChecks({ besideFlannel: true, nodeByNode: true, waveAtOnce: policies === 'closed' }),
-      builtin['cni-dirs'](),
-    ]),
+    phase('checks', 'Checks', [moveChecks({ besideFlannel: true }), builtin['cni-dirs']()]),
     evidenceBefore,
     safety,
     quietBeforeMove,

@@ -18,8 +18,6 @@ export const kubeProxyReplacement = defineRunbook({
       builtin['k3s-as-expected']({ goal }),
       builtin['kernels-fit']({ goal }),
       builtin['nobody-interferes']({ goal }),
-      builtin['writes-allowed']({ restartsK3s: true }),
-      builtin['baseline-holds'](),
     ]),
     evidenceBefore,
     safety,

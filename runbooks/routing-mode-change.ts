@@ -21,7 +21,6 @@ export const routingModeChange = defineRunbook({
       builtin['inventory-complete']({ goal }),
       builtin['cluster-whole']({ goal }),
       builtin['nobody-interferes']({ goal }),
-      builtin['agents-can-start'](),
     ]),
     evidenceBefore,
     safety,

@@ -26,7 +26,7 @@ export const backupsAndProbes = [
 export const safety = phase('safety', 'Safety', backupsAndProbes)
 
 export const quiet = phase('quiet', 'Quiet', [
-  builtin.quiet(), // suspend CronJobs and Flux until the step `unquiet`
+  builtin.quiet({ podsRestart: false }), // suspend Flux, and CronJobs without a deadline, until the step `unquiet`
 ])
 
 export const quietBeforeRestart = phase('quiet', 'Quiet', [
@@ -45,32 +45,18 @@ export const verification = [
 
 /**
  * The pre-flight checks of every move. They change nothing.
- * `besideFlannel`: Cilium will start while flannel still runs. `nodeByNode`: the pods will move one group of nodes at a time.
+ * `besideFlannel`: Cilium will start while flannel still runs.
  */
-export const moveChecks = ({
-  besideFlannel,
-  nodeByNode = false,
-  waveAtOnce = false,
-}: {
-  besideFlannel: boolean
-  nodeByNode?: boolean
-  waveAtOnce?: boolean
-}) => [
+export const moveChecks = ({ besideFlannel }: { besideFlannel: boolean }) => [
   builtin['inventory-complete'](), // the inventory lists exactly the cluster's nodes
   builtin['cluster-whole'](), // the cluster is healthy
   builtin['k3s-as-expected'](), // migrate understands K3s' flags, and can edit them
   builtin['api-found'](), // Cilium's agent will reach the API from every node
   builtin['rule-sets']({ besideFlannel }), // migrate understands the nodes' firewall rules
-  builtin['ranges-free']({ besideFlannel }), // Cilium's pod range and tunnel port are free, and the MTU fits
-  builtin['installer-ready'](), // K3s' Helm controller, or helm, can install Cilium
   builtin['hosts-fit'](), // the nodes have enough disk space, matching clocks and the needed programs
   builtin['kernels-fit'](), // the kernels have what Cilium needs
   builtin['network-open'](), // no firewall between the nodes drops Cilium's packets
   builtin['nobody-interferes'](), // no upgrade or GitOps tool will change the cluster during the run
-  builtin['writes-allowed']({ nodeByNode }), // the API accepts a dry run of each write that the run will make
-  builtin['pods-can-move']({ waveAtOnce }), // no pod needs something that it would lose on Cilium
-  builtin['flows-kept'](), // the connections that `migrate baseline` recorded would work on Cilium
-  builtin['baseline-holds'](), // the paths that worked in that baseline still work
 ]
 
 export const quietBeforeMove = phase('quiet', 'Quiet', [

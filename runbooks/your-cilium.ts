@@ -52,10 +52,6 @@ const withoutMove = (stages: Stage[]): Phase[] => [
     builtin['cluster-whole']({ goal }),
     builtin['k3s-as-expected']({ goal }),
     builtin['nobody-interferes']({ goal }),
-    builtin['writes-allowed']({ restartsK3s: restartsK3s(stages) }),
-    builtin['agents-can-start'](),
-    builtin['flows-kept'](),
-    builtin['baseline-holds'](),
   ]),
   phase('policies', 'Policies', [builtin['policies-protected']()]), // for the corrections of an earlier release
   restartsK3s(stages) ? quietBeforeRestart : quiet,

@@ -32,18 +32,15 @@ import { ciliumChecks } from '../moves/preflight/cilium-steps.ts'
 import { clusterChecks } from '../moves/preflight/cluster-steps.ts'
 import { commitChecks } from '../moves/preflight/commit-steps.ts'
 import { nodeChecks } from '../moves/preflight/node-steps.ts'
-import { podChecks } from '../moves/preflight/pod-steps.ts'
 import { formerServicesSteps } from '../moves/stages/earlier-releases/services-steps.ts'
 import { kubeProxySteps } from '../moves/stages/kube-proxy-steps.ts'
 import { nodesReachableSteps } from '../moves/stages/nodes-reachable.ts'
 import { routingRepairSteps } from '../moves/stages/routing-repair.ts'
 import { stageSteps } from '../moves/stages/steps.ts'
-import { writeChecks } from '../moves/writes/steps.ts'
 import { recoverySteps } from '../rollback/recovery/steps.ts'
 import { stuckSteps } from '../rollback/recovery/stuck/steps.ts'
 import { rollbackOnlySteps } from '../rollback/rounds/steps.ts'
 import { originSteps } from '../rollback/take-over/steps.ts'
-import { baselineSteps } from '../traffic/judge/baseline.ts'
 import { parseDefinition } from './definition.ts'
 import { mistake, placeOf } from './place.ts'
 import { ruleSteps } from './rule-steps.ts'
@@ -53,10 +50,7 @@ export const tables = [
   clusterChecks,
   nodeChecks,
   ciliumChecks,
-  writeChecks,
-  podChecks,
   flowSteps,
-  baselineSteps,
   outageSteps,
   backupSteps,
   hostSteps,

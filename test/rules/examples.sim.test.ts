@@ -65,7 +65,9 @@ describe.each(rules.map((rule) => [rule.checks[0].id, rule]))('%s', (_, rule) =>
     ).toEqual(said(fired.own))
 
     const remedied = example.remedy === 'undo' ? look() : look(example.fires, example.remedy)
-    expect(said(remedied.own), 'after the remedy').toEqual([])
+    // What is untried depends on the record of the tests, which is empty between two releases.
+    const untried = look().own.filter(({ kind }) => kind === 'untried')
+    expect(said(remedied.own), 'after the remedy').toEqual(said(untried))
     const blocked = new Set(
       fired
         .all()

@@ -1,12 +1,11 @@
 /** A finding speaks of the runbook and the network at hand, also when it is fine. */
+
 import { expect, test } from 'vitest'
 import { toolVersion } from '../../src/base/version.ts'
-import { handoverSteps } from '../../src/moves/in-place/steps.ts'
-import { podChecks } from '../../src/moves/preflight/pod-steps.ts'
 import { keepInventory } from '../support/kept-facts.ts'
 import { runningOn } from '../support/on-network.ts'
-import { someFacts } from '../support/some-facts.ts'
-import { both, foundInPlace, obstacles, on, values } from './spoiled.ts'
+import { judgedIn, moveInPlace } from '../support/rules.ts'
+import { both, foundInPlace, on, values } from './spoiled.ts'
 
 function said(backend: string, spoil = both()): string {
   const [facts, inventory] = [runningOn(backend), structuredClone(keepInventory)]
@@ -24,7 +23,7 @@ const withVxlanTrouble = on('s1', ({ kernel, network }) => {
 })
 
 test('host-gw has no tunnel, so nothing is said of one', () => {
-  expect(said('vxlan', withVxlanTrouble)).toMatch(/blocks UDP port 8473.*not installed: vxlan.*vmxnet3/s)
+  expect(said('vxlan', withVxlanTrouble)).toMatch(/blocks .*UDP port 8473.*not installed: vxlan.*vmxnet3/s)
   expect(said('host-gw', withVxlanTrouble)).not.toMatch(/8473|51871|vxlan|flannel\.1/i)
 })
 
@@ -37,13 +36,13 @@ test.each([
 ])('with %s, and a run begun by %s, the owner must accept that WireGuard is untested: %s', (backend, release, must) => {
   const facts = runningOn(backend)
   const begun = release && { toolVersion: release }
-  const found = handoverSteps['handover-fits']({ inventory: keepInventory, facts, begun }).check(facts, {}, {})
+  const found = judgedIn('handover-fits', moveInPlace, facts, { inventory: keepInventory, begun })
   expect(found.flatMap(({ accept = [] }) => accept).includes('wireguard-untested')).toBe(must)
 })
 
 test('WireGuard has its own port, interface and overhead', () => {
   expect(said('wireguard-native')).toMatch(/cni0 or flannel-wg.*UDP 8473 and 51871.*1355 for pods/s)
-  expect(said('wireguard-native', withVxlanTrouble)).toMatch(/blocks UDP port 51871/)
+  expect(said('wireguard-native', withVxlanTrouble)).toMatch(/blocks .*UDP port 51871/)
   expect(said('wireguard-native', withVxlanTrouble)).not.toMatch(/vmxnet3|flannel\.1/)
 })
 
@@ -51,22 +50,4 @@ test('the move in place calls no range free, and recommends no key that it refus
   const text = said('vxlan', values({ kubeProxyReplacement: true, policyAuditMode: true }))
   expect(text).toMatch(/blocks .*kubeProxyReplacement is true/)
   expect(text).not.toMatch(/range and tunnel port are free|cilium\.(kubeProxyReplacement|auditPolicies)/)
-})
-
-test("where Cilium replaces kube-proxy, a webhook's pods do not restart", () => {
-  const facts = someFacts()
-  const service = { namespace: 'shop', name: 'hook' }
-  facts.kube.services.push({
-    ...service,
-    type: 'ClusterIP',
-    clusterIp: '10.43.0.9',
-    selector: { app: 'hook' },
-    ports: [],
-  })
-  for (const pod of facts.kube.pods) pod.labels = { app: 'hook' }
-  obstacles({ webhooks: [{ configuration: 'c', name: 'w', service, resources: ['pods'] }] })(facts)
-  expect(podChecks['pods-unharmed'].check(facts, {}, {})[0]).toMatchObject({
-    level: 'fine',
-    detail: expect.stringContaining('their pods keep running'),
-  })
 })

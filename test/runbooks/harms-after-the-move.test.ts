@@ -2,13 +2,16 @@
 
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
+import { createRedactor } from '../../src/access/ssh/secrets.ts'
 import { effectiveFlags } from '../../src/cluster/k3s/effective-flags.ts'
 import { restartHarm } from '../../src/cluster/k3s/restart-harm.ts'
 import { clientsKeptInTunnel, nodePortsSame } from '../../src/cluster/policies/node-ports.ts'
 import { hasPoliciesOff } from '../../src/cluster/values/policies-off.ts'
+import { linesOf } from '../../src/engine/gate-step.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import { builtin } from '../../src/library/steps.ts'
+import { factsWithoutSecrets } from '../../src/model/facts/secrets.ts'
 import { podsStartAgain } from '../../src/moves/preflight/pod-checks.ts'
 import { nodesAcceptRoutedPods } from '../../src/moves/preflight/pods-accepted.ts'
 import { nothingEndsWithCilium } from '../../src/moves/preflight/without-cilium.ts'
@@ -187,6 +190,22 @@ test.each([
   const found = blockers('k3s-flannel-to-cilium-in-place', wanting(null, facts, { version, values }))
   expect(namesIn(found).includes('affinity-ends:shop/web')).toBe(ends)
 })
+
+test.each(['debug', 'ipsec-key', 'hubble-tls-secret'])(
+  'the name of the edited key %s is not masked, and accepts it',
+  (key) => {
+    const facts = serving()
+    facts.kube.cilium.editedKeys = [key]
+    facts.kube.cilium.config[key] = 'set by hand'
+    facts.kube = factsWithoutSecrets(facts.kube)
+    const context = wanting(null, facts, { kubeProxyReplacement: true })
+    const name = `value-dropped:cilium-config/${key}`
+    const said = () => createRedactor().mask(linesOf(blockers('your-cilium', context)).join('\n'))
+    expect(said()).toContain(`"${name}"`)
+    context.inventory = { ...context.inventory, accept: [name] }
+    expect(said()).not.toContain('set by hand')
+  },
+)
 
 test('a stage blocks before it overwrites what was set by hand in cilium-config', () => {
   const facts = serving()

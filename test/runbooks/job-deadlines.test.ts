@@ -1,25 +1,38 @@
 /** A CronJob with `startingDeadlineSeconds` loses the Jobs that are due while a run has suspended it. */
+
 import { expect, test } from 'vitest'
 import { isBlocking } from '../../src/engine/model.ts'
 import { homePlan } from '../support/home-plan.ts'
+import { keepInventory } from '../support/kept-facts.ts'
+import { preflightOf } from '../support/rules.ts'
+import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const withStages = { kubeProxyReplacement: true }
 const name = 'job-skipped:shop/dump'
 
-async function blockers(values?: object, cronJob = {}, more = {}) {
+async function planned(values?: object, cronJob = {}, more = {}) {
   const dump = { namespace: 'shop', name: 'dump', schedule: '@daily', suspended: false, ours: false, hasDeadline: true }
   const spoil = (facts) => void facts.kube.cronJobs.push({ ...dump, ...cronJob })
-  const { findings } = await homePlan(values, [], { ...more, spoil })
-  return findings.filter(isBlocking).flatMap(({ accept, detail }) => accept ?? detail)
+  const { findings, steps } = await homePlan(values, [], { ...more, spoil })
+  return {
+    blockers: findings.filter(isBlocking).flatMap(({ accept, detail }) => accept ?? detail),
+    isSuspended: JSON.stringify(steps.find(({ stepId }) => stepId === 'quiet')).includes('dump'),
+  }
 }
 
-test('a run with stages blocks until the owner accepts that, or removes the deadline', async () => {
-  expect(await blockers(withStages)).toEqual([name])
-  expect(await blockers(withStages, {}, { inventory: `accept: ["${name}"]\n` })).toEqual([])
-  expect(await blockers(withStages, { hasDeadline: undefined })).toEqual([])
+test('the stages leave it running, and suspend the others', async () => {
+  expect(await planned(withStages)).toEqual({ blockers: [], isSuspended: false })
+  expect(await planned(withStages, { hasDeadline: undefined })).toEqual({ blockers: [], isSuspended: true })
 })
 
-test('a CronJob that the run does not suspend does not block', async () => {
-  expect(await blockers(withStages, { suspended: true })).toEqual([])
-  expect(await blockers()).toEqual([])
+test.each([
+  ['k3s-flannel-to-cilium', false, [name]],
+  ['cilium-to-flannel', false, [name]],
+  ['k3s-flannel-to-cilium', true, []],
+  ['k3s-flannel-to-cilium-in-place', false, []],
+])('%s, where it is suspended already: %s', (runbook, suspended, names) => {
+  const facts = structuredClone(someFacts())
+  facts.kube.cronJobs = [{ namespace: 'shop', name: 'dump', suspended, hasDeadline: true }]
+  const found = preflightOf(runbook, { inventory: runbook.endsWith('place') ? keepInventory : someInventory, facts })
+  expect(found.flatMap(({ id, accept = [] }) => (id === 'jobs-paused' ? accept : []))).toEqual(names)
 })

@@ -5,7 +5,6 @@ import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import { parseValuesFile } from '../../src/inventory/values-file/parse.ts'
-import { builtin } from '../../src/library/steps.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import type { RecordedFlow } from '../../src/traffic/flows/facts.ts'
 import { factsWith, usual } from '../changes/load-balancer/cluster.ts'
@@ -39,11 +38,9 @@ async function cluster({ localOnly = false, cidr = '192.168.77.0/24', values = p
   return { facts, inventory }
 }
 
-const policiesSame = (context) => ({
-  check: (facts: Facts) => judgedIn('policies-same', moveInPlace, facts, context),
-})
+const heading = (id: string) => (context) => ({ check: (facts: Facts) => judgedIn(id, moveInPlace, facts, context) })
 const addresses = ({ inventory }) => ({ check: (facts: Facts) => addressesCanMove(facts, inventory) })
-const checks = [policiesSame, builtin['flows-kept'](), addresses]
+const checks = [heading('policies-same'), heading('flows-kept'), addresses]
 const findings = (context: { facts: Facts; inventory: Inventory }, gates = checks) =>
   gates
     .map((gate) => gate(context))

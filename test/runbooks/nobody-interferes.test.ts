@@ -78,14 +78,11 @@ eachIsTold([
   ],
 ])
 
-test('a move in place says that only its commit pauses something, and lets Fleet go on', () => {
+test('a move in place lets Fleet go on', () => {
   const facts = runningOn('vxlan', { dualStack: false })
   pod({ namespace: 'cattle-fleet-system', name: 'fleet-agent-0', owner: 'StatefulSet/fleet-agent' })(facts)
   const found = foundInPlace(facts, keepInventory).filter(({ id }) => id === 'gitops' || id === 'jobs-paused')
-  expect(found).toMatchObject([
-    { level: 'fine' },
-    { level: 'fine', detail: expect.stringMatching(/keep running, except that the commit suspends CronJobs$/) },
-  ])
+  expect(found).toMatchObject([{ level: 'fine' }])
 })
 
 describe('a policy that the run must edit', () => {

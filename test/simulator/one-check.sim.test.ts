@@ -45,6 +45,11 @@ test('a node that would give new pods no network commits nothing', async () => {
   site.state.lan.cuts = [{ from: 'a1', to: 'new pods' }]
   expect(findingsIn(await site.type('resume'))).toEqual([expect.stringContaining('a new pod on a1 gets no network')])
   expect(isCommitted(site)).toBe(false)
+  const accept = ['new-pod -> sandbox/cni']
+  expect(site.thrown.findings).toMatchObject([{ accept, fix: expect.stringContaining(`"${accept}"`) }])
+  const [run] = site.runs
+  run.of = { ...run.of, inventory: { ...run.of.inventory, accept } }
+  expect(await site.type('resume --until commit')).toBeNull()
 })
 
 test.each([

@@ -4,7 +4,7 @@ import { FailedError } from '../../base/errors.ts'
 import { type ChartConfig, readChartConfig, theChartConfig } from '../../cluster/cilium/chart-config.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about } from '../../model/steps/finding.ts'
+import { about, type Check } from '../../model/steps/finding.ts'
 
 /** Of our HelmChart object. */
 export const failurePolicy = 'abort'
@@ -14,14 +14,15 @@ const uninstalls = (config: ChartConfig | null | undefined): boolean => config?.
 const danger = `${theChartConfig} has failurePolicy: reinstall, its default. So K3s uninstalls Cilium when an upgrade fails`
 const repair = `add failurePolicy: ${failurePolicy} under spec in its file, or run: kubectl -n kube-system patch helmchartconfig cilium --type merge -p '{"spec":{"failurePolicy":"${failurePolicy}"}}'`
 
+export const survivesFailure: Check = about('cilium-failure-policy', 'a failed upgrade leaves Cilium installed')
+
 export function failureKeepsCilium({ installation, kube }: Facts, level: 'blocks' | 'warns'): Finding[] {
-  const here = about('cilium-failure-policy', 'a failed upgrade leaves Cilium installed')
   // Without a HelmChart object, a HelmChartConfig does nothing.
   if (kube.cilium.chart?.by === 'helm') return []
   // A change asks again before each write.
   if (installation?.error && level === 'warns')
-    return [here.unsure(`Cilium's release was not read: ${installation.error}`, 'run the command again')]
-  return uninstalls(installation?.chartConfig) ? [here[level](danger, repair)] : []
+    return [survivesFailure.unsure(`Cilium's release was not read: ${installation.error}`, 'run the command again')]
+  return uninstalls(installation?.chartConfig) ? [survivesFailure[level](danger, repair)] : []
 }
 
 /** Comes before each write that starts K3s' Job, because the owner can add a HelmChartConfig in the middle of a run. */

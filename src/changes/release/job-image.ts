@@ -8,7 +8,7 @@ import { inFull } from '../../cluster/values/chart/manifests.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew } from '../../model/steps/finding.ts'
 
 /** By server. null: its K3s does not tell. */
 export const jobImagesSchema = z.record(z.string(), imageName.nullable())
@@ -51,13 +51,14 @@ export function jobImagesOn({ jobImages = {} }: Facts, { install }: CiliumSettin
   return [...new Set(Object.values(jobImages).filter((image) => image !== null))]
 }
 
+export const pullsJobImage: Check = about('helm-job-image', "the run pulls the image of K3s' helm Job in advance")
+
 export function jobImageKnown({ jobImages }: Facts, { install }: CiliumSettings): Finding[] {
   if (install !== 'helm-chart-object' || jobImages === undefined) return []
-  const check = about('helm-job-image', "the run pulls the image of K3s' helm Job in advance")
   const known = [...new Set(Object.values(jobImages).filter((image) => image !== null))]
-  if (known.length > 0) return [check.fine(firstFew(known))]
+  if (known.length > 0) return [pullsJobImage.fine(firstFew(known))]
   return [
-    check.unsure(
+    pullsJobImage.unsure(
       `K3s on ${firstFew(Object.keys(jobImages))} does not tell which image its helm Job has, so the Job pulls it when it starts`,
       "make sure that every server has rancher/klipper-helm of its K3s release, or can pull it. It is in K3s' air-gap archive",
     ),

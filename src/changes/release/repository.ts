@@ -6,7 +6,7 @@ import { shellFile } from '../../base/shell-file.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew, orFine } from '../../model/steps/finding.ts'
 
 export const repositorySchema = z.object({
   url: z.string(),
@@ -56,12 +56,13 @@ const curlErrors: Readonly<Record<number, string>> = {
   60: "the repository's certificate is not trusted",
 }
 
+export const reachesRepository: Check = about('chart-repository', "the servers reach the chart's repository")
+
 /** The Job is a pod, with certificates and a resolver of its own. So its owner may know better, and accept this. */
 export function repositoryReached(facts: Facts, cilium: CiliumSettings): Finding[] {
   const { repository } = facts
   if (repository === undefined || repository.url !== repositoryOf(facts, cilium)) return []
   const { url, servers } = repository
-  const here = about('chart-repository', "the servers reach the chart's repository")
   const fix = facts.kube.cilium.chart
     ? 'let the servers reach the repository before the run'
     : `let the servers reach the repository, or name the chart's file as cilium.chart.path. To get that file: helm pull cilium --repo ${url} --version ${cilium.version}`
@@ -69,13 +70,16 @@ export function repositoryReached(facts: Facts, cilium: CiliumSettings): Finding
     if (code === 0) return []
     const names = firstFew(those.map(({ name }) => name))
     if (code === null || code === withoutCurl)
-      return here.unsure(`curl did not run on ${names}, so it is not known whether K3s gets the chart from ${url}`, fix)
+      return reachesRepository.unsure(
+        `curl did not run on ${names}, so it is not known whether K3s gets the chart from ${url}`,
+        fix,
+      )
     const why = curlErrors[code] ?? `curl exited with ${code}`
-    return here.harms(
+    return reachesRepository.harms(
       ['chart-unreachable'],
       `${names} can't reach ${url} (${why}). K3s downloads Cilium's chart there, so the run would stop`,
       fix,
     )
   })
-  return orFine(found, here, url)
+  return orFine(found, reachesRepository, url)
 }

@@ -14,6 +14,7 @@ import {
   type SuspendChange,
   setAllSuspended,
   suspendingOperations,
+  withoutDeadlines,
 } from './suspended.ts'
 
 /** null: a run has suspended none. */
@@ -26,9 +27,8 @@ export const cronJobsPaused: Operation<Facts, World, undefined, SuspendChange> =
   ...cronJobsAndFluxSuspended,
   name: suspendingOperations.pause,
   diff({ kube }) {
-    // One with a deadline would lose its Jobs. Those that have our mark count, so that a machine that takes over resumes them.
-    const cronJobs = kube.cronJobs.filter(({ hasDeadline }) => !hasDeadline)
-    const items = [true, false].flatMap((suspend) => itemsLeft({ ...kube, cronJobs, flux: [] }, suspend))
+    // Those that have our mark count, so that a machine that takes over resumes them.
+    const items = [true, false].flatMap((suspend) => itemsLeft({ ...withoutDeadlines(kube), flux: [] }, suspend))
     return items.length === 0 ? null : { suspend: true, items }
   },
   async apply(world, _target, { suspend, items }, task) {

@@ -2,10 +2,13 @@
  * containerd ends with K3s. At its next start, it takes the shim of a container that has ended meanwhile for a leaked one, and
  * deletes it with the exit code (core/runtime/v2/shim_load.go). It then reports 255, so a Job that has done its work runs again. Pure.
  */
+
 import type { KubeFacts, KubePod } from '../../access/kube/facts.ts'
 import type { Finding } from '../../engine/model.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { minutes } from '../../model/steps/step.ts'
+import { trialRuns } from '../cilium/before-move.ts'
 import { namespacedName } from './namespaced-name.ts'
 import { hasEnded } from './readiness.ts'
 import { flowNameOf } from './workload.ts'
@@ -33,9 +36,8 @@ export function jobPods(kube: KubeFacts, nodes: readonly string[] = kube.nodes.m
     .filter((pod) => !hasEnded(pod) && !pod.terminating && !isStuck(pod) && !installsChart(pod))
 }
 
-/** Those for which a restart would probably wait in vain. */
-export const longJobPods = (kube: KubeFacts): KubePod[] =>
-  jobPods(kube).filter((pod) => ageMs(kube, pod) > jobPatienceMs)
+/** A pod that ends with its sandbox has the finding `pods-restart`. */
+export const outlivesSandbox = (pod: KubePod): boolean => pod.hostNetwork || pod.restartPolicy !== 'Never'
 
 export const jobsEnded = about('jobs-ended', 'no Job runs on a node while its K3s restarts')
 
@@ -48,3 +50,26 @@ export const jobsRepeated = (pods: readonly KubePod[]): Finding[] =>
       'wait until it is done. If new ones keep starting, pause what starts them',
     ),
   )
+
+export const noLongJob: Rule = {
+  checks: [jobsEnded],
+  accepts: {
+    'job-repeated:NAMESPACE/NAME': 'this Job, or one of this CronJob, still runs when K3s restarts on its node',
+  },
+  about: ['ends-trial', 'stops-k3s'],
+  reads: ['kube'],
+  when: (run) => run.made.length > 0 && (trialRuns(run) || run.effects.has('stops-k3s')),
+  find: ({ kube }, { effects }) =>
+    jobsRepeated(
+      jobPods(kube).filter(
+        (pod) => ageMs(kube, pod) > jobPatienceMs && (effects.has('ends-trial') || outlivesSandbox(pod)),
+      ),
+    ),
+  reason:
+    'A Job that ends while K3s restarts on its node [counts as failed](../limits.md#jobs-during-a-restart-of-k3s). Each restart waits up to 5 min for Jobs. For one that is older already, it would probably wait in vain.',
+  remedy: 'Wait until the Job is done.',
+  restsOn: { own: 'the restarts of K3s, which end containerd too' },
+  examples: [
+    { in: 'trial', fires: { 'kube.pods+': { name: 'import-1', owner: 'Job/import', startedMs: 0 } }, remedy: 'undo' },
+  ],
+}

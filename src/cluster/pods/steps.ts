@@ -1,22 +1,36 @@
+import { z } from 'zod'
 import { bind } from '../../engine/model.ts'
-import type { StepTable } from '../../model/steps/declare.ts'
+import { type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { type ChangeBody, minutes, onCluster } from '../../model/steps/step.ts'
 import { cronJobsPaused, cronJobsResumed, resumingCronJobs } from './cronjobs-paused.ts'
 import { cronJobsAndFluxSuspended, harmlessToResume } from './suspended.ts'
 
-const quiet: ChangeBody = {
+const quiet: Omit<ChangeBody, 'operation'> = {
   ...onCluster,
   title: 'Suspend CronJobs and Flux',
   why: 'New pods would start on a network that is being removed, and Flux would undo changes.',
-  operation: bind(cronJobsAndFluxSuspended, () => ({ suspend: true })),
   undoneIn: 'leftovers',
   risk: 'jobs that are due during the run do not run',
   timeoutMs: minutes(2),
   skippable: 'the move works without this step, but jobs that start meanwhile may fail',
 }
 
+const podsRestart = z
+  .boolean()
+  .default(true)
+  .describe('Set `false` if the runbook restarts no pod. CronJobs with `startingDeadlineSeconds` then keep running.')
+
 export const quietSteps = {
-  quiet: { ...quiet, effects: ['suspends-cronjobs'], undoWhileDown: 'goes-on', whenStopped: harmlessToResume },
+  quiet: withOptions(
+    { podsRestart },
+    ({ podsRestart }): ChangeBody => ({
+      ...quiet,
+      operation: bind(cronJobsAndFluxSuspended, () => ({ suspend: true, sparesDeadlines: !podsRestart })),
+      effects: podsRestart ? ['suspends-cronjobs', 'skips-jobs'] : ['suspends-cronjobs'],
+      undoWhileDown: 'goes-on',
+      whenStopped: harmlessToResume,
+    }),
+  ),
 
   unquiet: {
     ...quiet,

@@ -101,12 +101,23 @@ export async function setAllSuspended(
   for (const item of items) await tolerating(404, () => setSuspended(kube, item, isSuspended ? 'true' : null))
 }
 
-/** Suspends all CronJobs and Flux objects and marks them, or resumes exactly the marked ones. */
-export const cronJobsAndFluxSuspended: Operation<Facts, World, { suspend: boolean }, SuspendChange> = {
+/** Such a CronJob would lose the Jobs that are due while it is suspended. */
+export const withoutDeadlines = (kube: Facts['kube']): Facts['kube'] => ({
+  ...kube,
+  cronJobs: kube.cronJobs.filter(({ hasDeadline }) => !hasDeadline),
+})
+
+interface Wanted {
+  suspend: boolean
+  sparesDeadlines?: boolean
+}
+
+/** Suspends CronJobs and Flux objects and marks them, or resumes exactly the marked ones. */
+export const cronJobsAndFluxSuspended: Operation<Facts, World, Wanted, SuspendChange> = {
   name: suspendingOperations.quiet,
   reads: ['kube'],
-  diff({ kube }, _target, { suspend }) {
-    const items = itemsLeft(kube, suspend)
+  diff({ kube }, _target, { suspend, sparesDeadlines }) {
+    const items = itemsLeft(sparesDeadlines ? withoutDeadlines(kube) : kube, suspend)
     return items.length === 0 ? null : { suspend, items }
   },
   predict(facts, _target, { suspend, items }) {
@@ -140,11 +151,10 @@ export const cronJobsAndFluxSuspended: Operation<Facts, World, { suspend: boolea
     how: 'undo this step: resume the objects that it suspended, or suspend the objects that it resumed',
     async run(world, _target, { suspend, items }, task) {
       const kube = await readKube(world)
-      // One with a deadline would lose its Jobs. A rollback in rounds moves no pod, so those may start as usual.
+      // A rollback in rounds moves no pod, so CronJobs with a deadline may start as usual.
       const isSpared = !suspend && task.patienceMs !== undefined
-      const cronJobs = kube.cronJobs.filter(({ hasDeadline }) => !(isSpared && hasDeadline))
       // What people have suspended or resumed since stays as it is.
-      const left = new Set(itemsLeft({ ...kube, cronJobs }, !suspend).map(titleOf))
+      const left = new Set(itemsLeft(isSpared ? withoutDeadlines(kube) : kube, !suspend).map(titleOf))
       await setAllSuspended(
         world.kube,
         items.filter((item) => left.has(titleOf(item))),

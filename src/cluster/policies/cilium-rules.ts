@@ -1,8 +1,12 @@
 /** Where policies of Cilium's own kinds have a say. Pure. */
+
 import type { CiliumRule } from '../../access/kube/cilium-policy.ts'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { type Direction, type End, type Flow, matches } from './verdict.ts'
+import { firstFew } from '../../model/steps/finding.ts'
+import { hasEnded } from '../pods/readiness.ts'
+import { flowNameOf } from '../pods/workload.ts'
+import { type Direction, type End, type Flow, matches, policiesOf } from './verdict.ts'
 
 type Kube = Facts['kube']
 
@@ -45,3 +49,27 @@ export const sidesOf = ({ from, to }: Flow): [End, Direction][] => [
 /** If so, NetworkPolicies alone do not tell whether it connects. */
 export const isUnderRules = (kube: Kube, flow: Flow, rules: readonly CiliumRule[] = kube.cilium.rules ?? []): boolean =>
   rules.some((rule) => sidesOf(flow).some((side) => selects(kube, rule, ...side)))
+
+const ways = { Ingress: 'to', Egress: 'from' } as const
+
+/** A pod that a NetworkPolicy isolates too keeps only what that one allows. Any other pod is no longer isolated. */
+export function changesWithout(kube: Kube, name: string): string {
+  const rules = kube.cilium.rules?.filter((one) => ruleName(one) === name) ?? []
+  const changes = kube.pods
+    .filter((pod) => !hasEnded(pod))
+    .flatMap((pod) =>
+      rules.flatMap((rule) =>
+        rule.directions
+          .filter((direction) => selects(kube, rule, { kind: 'pod', pod }, direction))
+          .map((direction) => {
+            const isIsolated = policiesOf(kube.policies, pod, direction).length > 0
+            const what = rule.denies.includes(direction) ? 'what it denies opens' : 'what only it allows closes'
+            return { what: `${isIsolated ? what : 'all traffic opens'} ${ways[direction]}`, who: flowNameOf(pod) }
+          }),
+      ),
+    )
+  const texts = [...Map.groupBy(changes, ({ what }) => what)].map(
+    ([what, own]) => `${what} ${firstFew([...new Set(own.map(({ who }) => who))])}`,
+  )
+  return texts.join('; ') || 'it selects no pod now'
+}

@@ -1,8 +1,9 @@
 /** What the devices of a set of values cut off on these nodes. Pure. */
+
 import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { type About, about, firstFew, onlyWarning } from '../../model/steps/finding.ts'
+import { type About, about, type Check, firstFew, onlyWarning } from '../../model/steps/finding.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { addressesLost, linksLosingAddresses, outerLinks } from './device-values.ts'
 import {
@@ -15,6 +16,7 @@ import {
   vlanFilterOf,
   wordsAt,
 } from './devices.ts'
+import { mtuRight } from './mtu-checks.ts'
 import { isOn, type Values } from './paths.ts'
 
 const namesOf = (links: readonly Link[]): string[] => links.map(({ name }) => name)
@@ -29,19 +31,25 @@ function where(facts: Facts, found: (node: NodeFacts) => readonly string[]): str
   return [...told].map(([items, those]) => `${items} on ${firstFew(those.map(({ name }) => name))}`).join('; ')
 }
 
+export const vlansReachable: Check = about('vlans-reachable', 'tagged VLANs stay reachable')
+
 function vlansPass(facts: Facts, values: Values): Finding[] {
-  const here = about('vlans-reachable', 'tagged VLANs stay reachable')
   const fix = "write bpf.vlanBypass: [0] in Cilium's values, which lets every VLAN through"
   const dropped = where(facts, (node) => namesOf(vlanFilterOf(node, values).dropped))
-  if (dropped) return [here.blocks(`Cilium drops the tagged frames of ${dropped}`, fix)]
+  if (dropped) return [vlansReachable.blocks(`Cilium drops the tagged frames of ${dropped}`, fix)]
   const tooMany = where(facts, (node) => {
     const { passed } = vlanFilterOf(node, values)
     return passed.length > mostVlans ? namesOf(passed) : []
   })
   if (tooMany)
-    return [here.blocks(`a Cilium agent can't build its programs for more than ${mostVlans} VLANs: ${tooMany}`, fix)]
+    return [
+      vlansReachable.blocks(
+        `a Cilium agent can't build its programs for more than ${mostVlans} VLANs: ${tooMany}`,
+        fix,
+      ),
+    ]
   const all = where(facts, ({ network }) => namesOf(network.links.filter(({ kind }) => kind === 'vlan')))
-  return all ? [here.fine(all)] : []
+  return all ? [vlansReachable.fine(all)] : []
 }
 
 function mtuIsTheNetworks(facts: Facts, values: Values): Finding[] {
@@ -53,7 +61,7 @@ function mtuIsTheNetworks(facts: Facts, values: Values): Finding[] {
   })
   if (!other || !Number.isFinite(least)) return []
   return [
-    about('cilium-mtu', "Cilium's MTU fits the network between the nodes").warns(
+    mtuRight.warns(
       `the network between the nodes has an MTU of ${least}, but Cilium's agents use ${other}`,
       `write MTU: ${least} in Cilium's values`,
     ),
@@ -100,9 +108,10 @@ function nodePortsOnAll(facts: Facts, values: Values, here: About): Finding | fa
   return hasPortsOnNodes(facts) ? here.harms(names, detail, fix) : here.notes(detail, fix)
 }
 
+export const onAllAddresses: Check = about('services-on-all-addresses', "Services answer on all of a node's addresses")
+
 function servedEverywhere(facts: Facts, values: Values): Finding[] {
   if (!isOn(values, 'kubeProxyReplacement')) return []
-  const here = about('services-on-all-addresses', "Services answer on all of a node's addresses")
   const ports = where(facts, (node) => portsAmongDevices(node, values).map((one) => `${one.name} of ${one.master}`))
   const leftOut = (node: NodeFacts) =>
     outerLinks(node).filter((link) => isInUse(node, link) && !devicesOf(node, values).includes(link))
@@ -126,15 +135,18 @@ function servedEverywhere(facts: Facts, values: Values): Finding[] {
   const serve = `if clients there need these Services, ${add}`
   const found = [
     ports &&
-      here.blocks(
+      onAllAddresses.blocks(
         `devices also names a port of a bridge or bond, where Cilium can't serve Services: ${ports}`,
         'give the interfaces names that mean the same on every node. Or keep kube-proxy',
       ),
-    noUplink && here.blocks(`Cilium's devices lack the interfaces with the nodes' addresses: ${noUplink}`, add),
-    left && !noUplink && (harmed.length > 0 ? here.harms(harmed, unserved, serve) : here.warns(unserved, serve)),
-    nodePortsOnAll(facts, values, here),
+    noUplink &&
+      onAllAddresses.blocks(`Cilium's devices lack the interfaces with the nodes' addresses: ${noUplink}`, add),
+    left &&
+      !noUplink &&
+      (harmed.length > 0 ? onAllAddresses.harms(harmed, unserved, serve) : onAllAddresses.warns(unserved, serve)),
+    nodePortsOnAll(facts, values, onAllAddresses),
   ].filter((one) => typeof one === 'object')
-  return found.length > 0 ? found : [here.fine(where(facts, (node) => namesOf(devicesOf(node, values))))]
+  return found.length > 0 ? found : [onAllAddresses.fine(where(facts, (node) => namesOf(devicesOf(node, values))))]
 }
 
 const judged = (facts: Facts, values: Values): Finding[] =>

@@ -3,7 +3,7 @@ import type { Finding } from '../../engine/model.ts'
 import { type ImageValues, imageValuesSchema } from '../../inventory/chart-images.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew, orFine } from '../../model/steps/finding.ts'
 import { hasImage } from '../pods/images-present.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 
@@ -43,9 +43,13 @@ export const ciliumImages = (cilium: Settings): string[] => imagesOf(cilium).map
 
 export const agentImage = (cilium: Settings): string => imagesOf(cilium)[0].name
 
+export const sameImages: Check = about(
+  'cilium-images',
+  "the nodes' copies of Cilium's images are those that the chart names",
+)
+
 /** An image from an archive has its tag, but often another digest than in the registry. The kubelet then pulls it again. */
 export function imagesUsable(facts: Facts, cilium: Settings): Finding[] {
-  const check = about('cilium-images', "the nodes' copies of Cilium's images are those that the chart names")
   const found = imagesOf(cilium).flatMap(({ name, byTag, isDigestUnknown }) => {
     const doubtful = Object.values(facts.nodes)
       .filter(({ images }) => hasImage(images, byTag) && (isDigestUnknown || !hasImage(images, name)))
@@ -55,8 +59,8 @@ export function imagesUsable(facts: Facts, cilium: Settings): Finding[] {
     const fix =
       'if the nodes cannot reach the registry, set image.useDigest and operator.image.useDigest to false under cilium.values in the inventory'
     return isDigestUnknown
-      ? [check.unsure(`${has}, but the chart asks for a digest, which a copy from an archive may lack`, fix)]
-      : [check.warns(`${has}, but not with the digest that the chart asks for. The run pulls it again`, fix)]
+      ? [sameImages.unsure(`${has}, but the chart asks for a digest, which a copy from an archive may lack`, fix)]
+      : [sameImages.warns(`${has}, but not with the digest that the chart asks for. The run pulls it again`, fix)]
   })
-  return orFine(found, check, 'no node has another copy')
+  return orFine(found, sameImages, 'no node has another copy')
 }

@@ -4,7 +4,9 @@ import type { Trait } from '../../base/releases.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { firstFew, orFine } from '../../model/steps/finding.ts'
+import { asBeforeMove } from '../cilium/before-move.ts'
 import {
   crashesOnLinux72,
   selectsLocalClusterByDefault,
@@ -117,4 +119,19 @@ export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
       return name === undefined ? noKnownBug[level](detail, advice) : noKnownBug.harms([name], detail, advice)
     })
   return orFine([...nodesSpared(facts, release), ...found], noKnownBug, `no fault of ${version} is known`)
+}
+
+export const releaseHasNoFault: Rule = {
+  checks: [noKnownBug],
+  accepts: { [policySkippedOnce]: 'this release of Cilium lets single packets past a policy' },
+  about: ['switches-pods'],
+  step: 'installer-ready',
+  ...asBeforeMove(['kube', 'unit', 'k3s', 'host', 'network', 'kernel'], (now, { inventory }) =>
+    knownFaults(now, inventory.cilium),
+  ),
+  reason:
+    'Some releases have [faults](../versions.md#known-faults) that open policies, cut pods off from the nodes, or crash the agent.',
+  remedy: 'Take the release that the finding names.',
+  restsOn: { report: 'cilium#48521, cilium#48016, CVE-2026-56743' },
+  examples: [{ fires: { 'inventory.cilium.version': '1.19.11' }, remedy: { 'inventory.cilium.version': '1.19.6' } }],
 }

@@ -1,7 +1,7 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew } from '../../model/steps/finding.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { isNamed } from './devices.ts'
@@ -10,17 +10,15 @@ import { ciliumOverheadBytes } from './like-flannel.ts'
 /** Cilium gives its own devices this MTU, and the kernel takes IPv6 off a device with less. Only pods' routes get the overhead less. */
 const leastBytes = 1280
 
-/**
- * Whether the network interfaces and the MTU that Cilium will get fit the nodes. Left to itself, Cilium would use flannel.1's
- * smaller MTU and keep it.
- */
 export function mtuFits(facts: Facts, inventory: Inventory): Finding[] {
   return [...devicesFound(facts, inventory), mtuInRange(facts, inventory)]
 }
 
+export const deviceKnown: Check = about('cilium-device', 'the network interface for Cilium is known')
+
 function devicesFound(facts: Facts, { cilium: { devices } }: Inventory): Finding[] {
   return Object.values(facts.nodes).map(({ name, address, network }) => {
-    const here = about('cilium-device', 'the network interface for Cilium is known').on(name)
+    const here = deviceKnown.on(name)
     const device = clusterDevice(facts, name)
     if (devices === undefined)
       return device === null
@@ -38,40 +36,41 @@ function devicesFound(facts: Facts, { cilium: { devices } }: Inventory): Finding
   })
 }
 
+export const mtuRight: Check = about('cilium-mtu', "Cilium's MTU fits the network between the nodes")
+
 function mtuInRange(facts: Facts, { cilium }: Inventory): Finding {
-  const here = about('cilium-mtu', "Cilium's MTU fits the network between the nodes")
   const mtus = Object.keys(facts.nodes).flatMap((name) => {
     const device = clusterDevice(facts, name)
     return device === null ? [] : [{ name, mtu: device.mtu }]
   })
   if (mtus.length === 0 && cilium.mtu === undefined)
-    return here.unknown('the network interfaces between the nodes are not known', 'set cilium.mtu in the inventory')
+    return mtuRight.unknown('the network interfaces between the nodes are not known', 'set cilium.mtu in the inventory')
   const all = firstFew(mtus.toSorted((a, b) => a.mtu - b.mtu).map(({ name, mtu }) => `${name} ${mtu}`))
   const least = Math.min(...mtus.map(({ mtu }) => mtu))
   const mtu = cilium.mtu ?? least
   if (mtu > least && least >= leastBytes)
-    return here.blocks(
+    return mtuRight.blocks(
       `cilium.mtu is ${mtu}, larger than the MTU of a node's network interface (${all})`,
       `set cilium.mtu to ${least} or less in the inventory`,
     )
   if (least < leastBytes)
-    return here.blocks(
+    return mtuRight.blocks(
       `a node's network interface has an MTU below ${leastBytes} (${all}). The move was never tested with an MTU that low`,
       `raise the MTU to ${leastBytes} or more where the interface is configured, and restart K3s there`,
     )
   const backend = backendOf(facts)
   const ofPods = mtu - ciliumOverheadBytes[backend]
   if (ipv6PodRange(facts) && ofPods < leastBytes)
-    return here.blocks(
+    return mtuRight.blocks(
       `pods would get an MTU of ${ofPods} (${all}), and IPv6 needs ${leastBytes}`,
       least - ciliumOverheadBytes[backend] < leastBytes
         ? "raise the MTU of the nodes' interfaces, or stay with flannel"
         : `set cilium.mtu in the inventory to ${leastBytes + ciliumOverheadBytes[backend]} or more`,
     )
   return new Set(mtus.map((one) => one.mtu)).size > 1
-    ? here.warns(
+    ? mtuRight.warns(
         `the nodes' network interfaces have different MTUs (${all}). Cilium will use ${mtu}`,
         'if the nodes are in one network, give their interfaces the same MTU',
       )
-    : here.fine(ofPods === mtu ? `${mtu}` : `${mtu}, and ${ofPods} for pods inside the tunnel`)
+    : mtuRight.fine(ofPods === mtu ? `${mtu}` : `${mtu}, and ${ofPods} for pods inside the tunnel`)
 }

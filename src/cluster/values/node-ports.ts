@@ -1,7 +1,7 @@
 /** What Cilium's range of NodePorts takes from a node. Pure. */
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import {
   defaultNodePorts,
   kubeProxyRuns,
@@ -20,7 +20,8 @@ import { valueAt } from './value-checks.ts'
  * pkg/kpr/initializer/kube_proxy_replacement.go, bpf/lib/nodeport_egress.h.
  */
 
-const check = about('node-port-range', "Cilium's NodePorts leave the nodes enough ports")
+export const portsLeft: Check = about('node-port-range', "Cilium's NodePorts leave the nodes enough ports")
+
 const lastPort = 65_535
 /** With fewer ports, a node under little load runs out of them. */
 const fewestPorts = 1_000
@@ -114,11 +115,11 @@ export function nodePortsFit(facts: Facts, values: Values): Finding[] {
   const asK3s = `write nodePort.range: "${ofK3s.first},${ofK3s.last}" in Cilium's values`
   if (range === null) {
     const given = JSON.stringify(valueAt(values, 'nodePort.range'))
-    return [check.blocks(`nodePort.range is ${given}. Cilium's agent needs two ports, the lower first`, asK3s)]
+    return [portsLeft.blocks(`nodePort.range is ${given}. Cilium's agent needs two ports, the lower first`, asK3s)]
   }
   const nodes = Object.values(facts.nodes)
   const told = ([level, what]: Trouble, on = '') =>
-    check[level](`NodePorts are ${rangeText(range)}. ${on}${what}`, narrowing(facts, range))
+    portsLeft[level](`NodePorts are ${rangeText(range)}. ${on}${what}`, narrowing(facts, range))
   const troubled = nodes.flatMap((node) => {
     const trouble = troubleOn(node, range, values)
     return trouble ? [{ name: node.name, trouble }] : []
@@ -133,9 +134,11 @@ export function nodePortsFit(facts: Facts, values: Values): Finding[] {
     const detail = `K3s gives NodePorts from ${rangeText(ofK3s)}, and Cilium expects ${rangeText(range)}. NodePorts outside Cilium's range do not answer on 127.0.0.1, and can clash with a node's own connections${outside && `: ${outside}`}`
     const fix = "give both the same range: service-node-port-range in K3s, nodePort.range in Cilium's values"
     const lost = loopbackLost(facts, range)
-    found.push(lost.length > 0 ? check.harms(namesOf('loopback-port', lost), detail, fix) : check.warns(detail, fix))
+    found.push(
+      lost.length > 0 ? portsLeft.harms(namesOf('loopback-port', lost), detail, fix) : portsLeft.warns(detail, fix),
+    )
   }
   if (found.length === 0 && range.last > defaultNodePorts.last && nodes.some((node) => ephemeralOf(node) === null))
-    return [check.unsure("the saved facts do not have the nodes' ephemeral ports", readAgain)]
-  return orFine(found, check, rangeText(range))
+    return [portsLeft.unsure("the saved facts do not have the nodes' ephemeral ports", readAgain)]
+  return orFine(found, portsLeft, rangeText(range))
 }

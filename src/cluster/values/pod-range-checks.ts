@@ -4,6 +4,7 @@ import type { Move } from '../../inventory/move.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
 import { ciliumPodRange, ciliumPodRanges, installedPool, isOnK3sRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { flannelBridge, flannelVxlan } from '../flannel/names.ts'
@@ -11,10 +12,9 @@ import { backendOf } from '../flannel/network.ts'
 import { wireguardPort } from './like-flannel.ts'
 import { nodeRangeBits } from './values.ts'
 
-/**
- * Whether Cilium's pod range overlaps nothing that the nodes already use, and its tunnel port is free on every node.
- * @param beside Cilium is installed while flannel runs, so flannel's port is taken too
- */
+const free = about('ranges-free', "Cilium's addresses and ports are free")
+
+/** @param beside Cilium is installed while flannel runs, so flannel's port is taken too */
 export function rangesFree(facts: Facts, inventory: Inventory, beside: boolean): Finding[] {
   const { move, tunnelPort } = inventory.cilium
   const isKept = move.kind === 'in-place'
@@ -30,13 +30,8 @@ export function rangesFree(facts: Facts, inventory: Inventory, beside: boolean):
     'wireguard-native': `UDP ${tunnelPort} and ${wireguardPort}`,
   }
   const all = [...otherRangeInstalled(facts, isKept), ...found, ...(isKept ? [] : machinesHidden(facts, move.podCidr))]
-  return isKept
-    ? orFine(
-        all,
-        about('ranges-free', "the ports for Cilium's pod traffic are free"),
-        `pods keep ${ciliumPodRanges(facts, move).join(' and ')}, ${ports[backend]}`,
-      )
-    : orFine(all, about('ranges-free', 'pod range and tunnel port are free'), `${move.podCidr}, ${ports[backend]}`)
+  const range = isKept ? `pods keep ${ciliumPodRanges(facts, move).join(' and ')}` : move.podCidr
+  return orFine(all, free, `${range}, ${ports[backend]}`)
 }
 
 const sameRangeCheck = about('pod-range-same', "cilium.podCidr is Cilium's pod range")
@@ -62,7 +57,7 @@ function otherRangeInstalled(facts: Facts, isKept: boolean): Finding[] {
 }
 
 function overlaps({ name, k3s, network }: NodeFacts, podCidr: string, k3sRange: string): Finding[] {
-  const here = about('ranges-free', `Cilium's pod range ${podCidr} is free`).on(name)
+  const here = free.on(name)
   const used = [
     ...['cluster-cidr', 'service-cidr'].flatMap((key) =>
       (k3s.flags[key]?.value ?? '').split(',').map((cidr) => ({ cidr, what: `K3s' ${key} ${cidr}` })),
@@ -102,7 +97,7 @@ function machinesHidden(facts: Facts, podCidr: string): Finding[] {
   const hidden = [...new Set(networks)]
   if (hidden.length === 0) return []
   return [
-    about('ranges-free', `Cilium's pod range ${podCidr} is free`).harms(
+    free.harms(
       namesOf('network-hidden', hidden),
       `the recorded flows show machines in ${firstFew(hidden)}. Nodes and pods would no longer reach those in ${podCidr}`,
       'set another cilium.podCidr in the inventory. The pod range cannot be changed after Cilium is installed',
@@ -134,10 +129,10 @@ function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], be
   if (hasPort('cilium_vxlan', tunnelPort) || !network.udpPorts.includes(tunnelPort) || (isFlannels && !beside))
     return []
   return [
-    about('ranges-free', `UDP port ${tunnelPort} is free for Cilium's tunnel`)
+    free
       .on(name)
       .blocks(
-        `${isFlannels ? 'flannel' : 'another program'} uses this port. Cilium's tunnel would stay down without an error`,
+        `${isFlannels ? 'flannel' : 'another program'} uses UDP port ${tunnelPort}. Cilium's tunnel would stay down without an error`,
         `set another cilium.tunnelPort in the inventory${isFlannels && cilium.move.kind === 'restart' ? ', or use --order flannel-first' : ''}`,
       ),
   ]
@@ -146,31 +141,34 @@ function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], be
 function wireguardPortTaken({ name, network }: NodeFacts): Finding[] {
   if (!network.udpPorts.includes(wireguardPort) || network.links.some((link) => link.name === 'cilium_wg0')) return []
   return [
-    about('ranges-free', `UDP port ${wireguardPort} is free for Cilium's WireGuard`)
+    free
       .on(name)
-      .blocks("another program uses this port, and Cilium can't use another one", 'give that program another port'),
+      .blocks(
+        `another program uses UDP port ${wireguardPort}, and Cilium's WireGuard can't use another one`,
+        'give that program another port',
+      ),
   ]
 }
 
-/** Whether the pod range has room for every node. It can't be changed later. */
+const hasRoom = about('pod-range-size', "Cilium's pod range has room for every node")
+
 export function rangeLargeEnough(facts: Facts, { cilium: { move } }: Inventory): Finding[] {
   if (move.kind === 'in-place') return []
   const { podCidr } = move
-  const here = about('pod-range-size', "Cilium's pod range has room for every node")
   const bits = Number(podCidr.split('/')[1])
   const nodeBits = nodeRangeBits(facts)
   const nodes = Object.keys(facts.nodes).length
   const room = bits > nodeBits ? 0 : 2 ** (nodeBits - bits)
   const detail = `${podCidr} has room for ${room} nodes (each needs a /${nodeBits}), and the cluster has ${nodes}`
   if (room < nodes)
-    return [here.blocks(detail, 'set a larger cilium.podCidr in the inventory. It cannot be changed later')]
+    return [hasRoom.blocks(detail, 'set a larger cilium.podCidr in the inventory. It cannot be changed later')]
   return [
     room < nodes * 2
-      ? here.warns(
+      ? hasRoom.warns(
           detail,
           'if you will add nodes, set a larger cilium.podCidr in the inventory. It cannot be changed later',
         )
-      : here.fine(`${nodes} of ${room} nodes`),
+      : hasRoom.fine(`${nodes} of ${room} nodes`),
   ]
 }
 
@@ -194,4 +192,24 @@ export function podsInRange(facts: Facts, move: Move): Finding[] {
       ),
   )
   return orFine(found, sameRangeCheck, podCidr)
+}
+
+export const rangeAndPortsFree: Rule = {
+  checks: [free, sameRangeCheck, hasRoom],
+  accepts: {
+    'network-hidden:NETWORK': "nodes and pods lose the machines of this network, which lie in Cilium's new pod range",
+  },
+  about: ['installs-cilium'],
+  step: 'ranges-free',
+  reads: ['kube', 'unit', 'k3s', 'network'],
+  onlyAtStart: true,
+  find: (now, { inventory, effects }) => [
+    ...rangesFree(now, inventory, effects.has('runs-beside-flannel')),
+    ...rangeLargeEnough(now, inventory),
+  ],
+  reason:
+    "Cilium's pod range can't be changed later, and hides every machine that has an address in it. If the port of its tunnel is in use, the tunnel stays down without an error.",
+  remedy: 'Set another `cilium.podCidr` or `cilium.tunnelPort`.',
+  restsOn: { own: 'the steps that install Cilium' },
+  examples: [{ fires: { 'a1.network.udpPorts+': 8473 }, remedy: { 'inventory.cilium.tunnelPort': 8474 } }],
 }

@@ -2,7 +2,7 @@
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew } from '../../model/steps/finding.ts'
 import type { Values } from './paths.ts'
 import { keysThatSet } from './switches.ts'
 import { valueAt } from './value-checks.ts'
@@ -27,6 +27,8 @@ export const hasPoliciesOff = ({ kube: { cilium } }: Facts): boolean =>
     /extra(Args|Env)/.test(cilium.chart.values) &&
     keysThatOpen(Object(parseYaml(cilium.chart.values))).length > 0)
 
+export const stayOn: Check = about('policies-stay-on', 'your values leave NetworkPolicies enforced')
+
 /**
  * @param start the values with which Cilium runs before these. Before the move, there are none
  * @param whereIs the file and line of a key
@@ -42,7 +44,6 @@ export function policiesStayOn(
   const [before, after] = [keysThatOpen(start), keysThatOpen(end)]
   const path = after.find(opensAll) ?? (before.length === 0 ? after[0] : undefined)
   if (path === undefined || before.some(opensAll)) return []
-  const check = about('policies-stay-on', 'your values leave NetworkPolicies enforced')
   const cause = `${whereIs(path)}: with ${path}: ${JSON.stringify(valueAt(end, path))}, Cilium enforces no NetworkPolicy`
   const ofCilium = opensAll(path) ? (kube.cilium.rules ?? []) : []
   const ofKubernetes = before.length === 0 ? kube.policies : []
@@ -51,9 +52,9 @@ export function policiesStayOn(
       [...ofKubernetes, ...ofCilium].map(({ namespace, name }) => (namespace ? `${namespace}/${name}` : name)),
     ),
   ]
-  if (names.length === 0) return [check.notes(`${cause}. The cluster has none today`)]
+  if (names.length === 0) return [stayOn.notes(`${cause}. The cluster has none today`)]
   return [
-    check.harms(
+    stayOn.harms(
       [policiesOff],
       `${cause}. Every connection opens that these forbid: ${firstFew(names)}`,
       `remove ${path} there`,

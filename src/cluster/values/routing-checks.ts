@@ -1,18 +1,19 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about } from '../../model/steps/finding.ts'
+import { about, type Check } from '../../model/steps/finding.ts'
 import { readAgentLog } from '../cilium/agent-checks.ts'
 import type { RoutingMode } from '../cilium/health.ts'
 import { routingProblem } from '../cilium/health.ts'
 import { configProblem } from './routing-values.ts'
 
+export const notNative: Check = about('routing-not-native', 'Cilium does not route natively')
+
 /** Whether Cilium uses its tunnel, or is not installed. @param why what goes wrong with native routing */
 export function routedByTunnel(facts: Facts, why: string): Finding[] {
-  const here = about('routing-not-native', 'Cilium does not route natively')
   const mode = facts.kube.cilium.config?.['routing-mode']
-  if (mode !== 'native') return [here.fine(mode ?? 'Cilium is not installed')]
+  if (mode !== 'native') return [notNative.fine(mode ?? 'Cilium is not installed')]
   return [
-    here.blocks(
+    notNative.blocks(
       `Cilium routes natively: ${why}`,
       'change this first: migrate run --runbook routing-mode-change --to tunnel',
     ),

@@ -1,7 +1,7 @@
 /** Values with which Cilium drops traffic that passes today. Pure. */
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about } from '../../model/steps/finding.ts'
+import { about, type Check } from '../../model/steps/finding.ts'
 import type { Values } from './paths.ts'
 import { keysThatSet, type Switch } from './switches.ts'
 
@@ -18,6 +18,8 @@ const cuts: readonly { name: string; setting: Switch; effect: string }[] = [
   },
 ]
 
+export const cutsNothing: Check = about('values-cut-nothing', 'your values drop no traffic that passes today')
+
 /**
  * What Cilium runs with already is not judged again.
  * @param start the values with which Cilium runs before these. Before the move, there are none
@@ -29,20 +31,15 @@ export function trafficNotCut(
   end: Values,
   whereIs: (path: string) => string,
 ): Finding[] {
-  const check = about('values-cut-nothing', 'your values drop no traffic that passes today')
   return cuts.flatMap(({ name, setting, effect }) => {
     const [key, flag, value] = setting
     const [path] = keysThatSet(end, setting)
     if (path === undefined || keysThatSet(start, setting).length > 0 || kube.cilium.config?.[flag] === value) return []
     const what = path === key ? `${key} is ${value}` : `${path} sets ${flag} to ${value}`
-    return check.harms(
+    return cutsNothing.harms(
       [name],
       `${whereIs(path)}: ${what}: ${effect}`,
       `remove ${path === key ? key : flag} from ${whereIs(path)}`,
     )
   })
 }
-
-/** Only a stage can be undone alone, so no name accepts these values for the move itself. */
-export const trafficNotCutInMove = (facts: Facts, values: Values): Finding[] =>
-  trafficNotCut(facts, {}, values, () => 'cilium.values in the inventory').map(({ accept: _, ...finding }) => finding)

@@ -128,10 +128,11 @@ function chaining({ kube }: Facts, { kubeProxyReplacement }: Inventory['cilium']
   ]
 }
 
+export const breaksNoMove: Check = about('values-safe', 'cilium.values do not break the migration')
+
 /** Whether the inventory's chart values leave alone what the runbook relies on. */
 export function valuesSafe({ cilium, nodes }: Inventory, facts: Facts): Finding[] {
   const { values } = cilium
-  const check = about('values-safe', 'cilium.values do not break the migration')
   const isTooMany = (replicas: unknown) => Number(replicas) > nodes.length
   const replicas: Danger = ['operator.replicas', 'warns', isTooMany, 'two operator replicas never run on one node']
   const found = dangersIn(
@@ -143,11 +144,11 @@ export function valuesSafe({ cilium, nodes }: Inventory, facts: Facts): Finding[
       ...(cilium.move.kind === 'in-place' ? dangerousInPlace : dangerousWithRestart),
       replicas,
     ],
-    check,
+    breaksNoMove,
     (path) => `remove ${path} from cilium.values in the inventory`,
   )
   const own = Object.keys(values)
-  return orFine(found, check, own.length === 0 ? 'cilium.values is empty' : firstFew(own))
+  return orFine(found, breaksNoMove, own.length === 0 ? 'cilium.values is empty' : firstFew(own))
 }
 
 /** One finding for each dangerous value that is set in the chart's values. That of a key replaces that of its parent. */

@@ -2,6 +2,7 @@ import { duration } from '../../base/duration.ts'
 import { valuesAtStart } from '../../cluster/values/ends.ts'
 import type { Finding } from '../../engine/model.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import type { Flows } from '../../traffic/flows/facts.ts'
@@ -27,11 +28,13 @@ function findingOf(alike: readonly Loss[]): Finding[] {
   const names = (clients.length > namedClients ? ['*'] : clients).map((client) => `${client} -> ${server}`)
   const what = `${firstFew(clients)} -> ${server}${flow.service === null ? '' : ` (Service ${flow.service})`}`
   const detail = `${what} would stop${stage === 'move' ? '' : ` in the stage ${stage}`}: ${why}`
-  const remedy = `${fix}. To accept its loss, ${howToAccept(names)}`
   return [
     doubt === undefined
-      ? check.blocks(detail, remedy)
-      : check.warns(`${detail}. This may not matter, because ${doubt}`, remedy),
+      ? check.harms(names, detail, fix)
+      : check.warns(
+          `${detail}. This may not matter, because ${doubt}`,
+          `${fix}. To accept its loss, ${howToAccept(names)}`,
+        ),
   ]
 }
 
@@ -73,4 +76,33 @@ function findingsOf({ inventory }: PlanningContext, recorded: Flows, losses: rea
       : [check.unsure(`the recording may lack some flows: ${firstFew(recorded.leftOut)}`, 'see docs/flows.md#limits')]),
     ...(found.length === 0 && recorded.leftOut.length === 0 ? [check.fine(summary)] : []),
   ]
+}
+
+export const recordedFlowsKept: Rule = {
+  checks: [check],
+  about: ['switches-pods', 'applies-your-values'],
+  step: 'flows-kept',
+  reads: ['kube', 'unit', 'k3s', 'host', 'network', 'installation', 'images', 'netfilter', 'kernel'],
+  when: ({ facts }) => (facts.flows ?? facts.formerFlows) !== undefined,
+  onlyAtStart: true,
+  find: (now, run) =>
+    run.facts.flows ? flowsKept({ ...run, facts: now }, run.facts.flows) : formerFlowsKept(run, valueSets(run)),
+  reason:
+    "The probes test only chosen paths. [The recorded flows](../flows.md) show which connections your pods really make, so each is judged with the values of the move and of every stage. A flow's name accepts its loss.",
+  remedy: 'Do what the finding says for that flow.',
+  restsOn: { seen: 'docs/traffic.md' },
+  examples: [
+    {
+      fires: {
+        flows: { fromMs: 0, untilMs: 1, goesOnUntilMs: null, cronJobs: {}, leftOut: [] },
+        'flows.flows+': {
+          client: { kind: 'workload', name: 'web/db' },
+          server: { kind: 'group', name: '224.0.0.251' },
+          ...{ protocol: 'udp', port: 5353, via: 'direct', service: null },
+          ...{ masqueraded: false, answered: true, firstMs: 0, lastMs: 0 },
+        },
+      },
+      remedy: { 'kube.pods.8.hostNetwork': true },
+    },
+  ],
 }

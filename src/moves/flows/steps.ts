@@ -1,31 +1,12 @@
 import { bind } from '../../engine/model.ts'
 import { type StepTable, withTraits } from '../../model/steps/declare.ts'
-import { minutes, onEveryNode, preflightGate } from '../../model/steps/step.ts'
+import { minutes, onEveryNode } from '../../model/steps/step.ts'
 import { recordingEnded } from '../../traffic/flows/recorder.ts'
 import { unwatched, watched } from '../../traffic/flows/watcher.ts'
 import { trafficGate } from '../../traffic/waiting.ts'
-import { valueSets } from '../stages/value-sets.ts'
-import { flowsKept, formerFlowsKept } from './checks.ts'
 import { watchesFlows } from './held.ts'
 
 export const flowSteps = {
-  /** Only with facts that have flows. */
-  'flows-kept': (context) => {
-    const { flows, formerFlows } = context.facts
-    return {
-      ...preflightGate({
-        title: "The cluster's own traffic would work on Cilium",
-        why: "migrate's probes test only chosen pairs of pods. The recorded flows show which connections your pods really make.",
-        reads: ['kube'],
-        check(facts) {
-          if (flows) return flowsKept({ ...context, facts }, flows)
-          return formerFlows ? formerFlowsKept(context, valueSets(context)) : []
-        },
-      }),
-      when: () => (flows ?? formerFlows) !== undefined,
-    }
-  },
-
   'flows-recorded': (context) => ({
     ...onEveryNode,
     title: 'Stop recording the flows on flannel',

@@ -1,11 +1,13 @@
 /** What the trial does not show of the cluster after the commit (docs/traffic.md#what-the-commit-changes). Pure. */
 
+import { trialRuns } from '../../cluster/cilium/before-move.ts'
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import { isVpnClient } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { policiesOf } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, orFine } from '../../model/steps/finding.ts'
 import { flowName } from '../../traffic/flows/names.ts'
 import { networkedPods, subnetNames } from './network-needs.ts'
@@ -90,10 +92,29 @@ function ofSubnetRoute({ flows }: Facts): Finding[] {
     : [check.notes(`${largePings} only after the commit, not in the trial: ${pairsOf(concerned)}`)]
 }
 
-/** Only what concerns this cluster's pods and recorded flows. */
-export const commitChanges = (facts: Facts): Finding[] =>
-  orFine(
-    [...ofNodesStillUsingFlannel(facts), ...ofIdentityMark(facts), ...ofSubnetRoute(facts)],
-    check,
-    "the commit (flannel's removal) makes no known change to this cluster's pods or recorded flows",
-  )
+export const commitChangesNothing: Rule = {
+  checks: [check],
+  accepts: { 'pod-subnet:NAMESPACE/WORKLOAD': 'after the commit, a new pod of that VPN client has a /32' },
+  about: ['ends-trial'],
+  reads: ['kube', 'handover'],
+  when: trialRuns,
+  find(now, { facts: { flows } }) {
+    const facts = { ...now, ...(flows && { flows }) }
+    return orFine(
+      [ofNodesStillUsingFlannel, ofIdentityMark, ofSubnetRoute].flatMap((find) => find(facts)),
+      check,
+      "the commit (flannel's removal) makes no known change to this cluster's pods or recorded flows",
+    )
+  },
+  reason:
+    'The trial shows [almost all](../traffic.md#what-the-commit-changes) that the commit changes. A trial that an earlier release began also hides the end of multicast, and the /32 of new pods.',
+  remedy: 'Switch back and forward again, so that the trial shows that.',
+  restsOn: { seen: 'docs/traffic.md' },
+  examples: [
+    {
+      in: 'trial',
+      fires: { 'nodes.*.handover.isStrict': undefined, 'kube.pods.*.vpnClient': true },
+      remedy: { 'nodes.*.handover.isStrict': true },
+    },
+  ],
+}

@@ -2,18 +2,16 @@
 
 import { bandwidthLimit } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
+import { asBeforeMove } from '../../cluster/cilium/before-move.ts'
 import { limitsIngressBandwidth } from '../../cluster/cilium/release-table.ts'
-import { backendOf } from '../../cluster/flannel/network.ts'
 import { isOfServiceLb, isVpnClient } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
-import { localNodePortsLost } from '../preflight/local-addresses.ts'
-
-// Read in Cilium 1.19.4 and in reports, not tried: cilium#15824 and #36351 for limits, sini/nix-config#108 for gluetun.
 
 type Pod = Facts['kube']['pods'][number]
 
@@ -46,8 +44,9 @@ const lacksManager = ({ nodes }: Facts, { node }: Pod): boolean => {
   return kernel?.config?.options.NET_SCHED !== undefined && kernel.sysctls['net.core.default_qdisc'] === undefined
 }
 
+const limitsKept = about('bandwidth-limits', 'the bandwidth limits of pods stay enforced')
+
 function bandwidthLimits(facts: Facts, pods: readonly Pod[], inventory: Inventory): Finding[] {
-  const here = about('bandwidth-limits', 'the bandwidth limits of pods stay enforced')
   const { values, wanted, version, move } = inventory.cilium
   const which = limitsIngressBandwidth(version)
     ? 'traffic that leaves or enters the node'
@@ -59,7 +58,7 @@ function bandwidthLimits(facts: Facts, pods: readonly Pod[], inventory: Inventor
     move.kind === 'in-place' ? '. A rollback restores the bandwidth limits, except for pods that started on Cilium' : ''
   const remove = 'if these pods need no limit, remove their bandwidth annotations'
   const harm = (name: string, some: readonly Pod[], what: string, fix: string) =>
-    here.harms(namesOf(name, some.map(flowNameOf)), `the bandwidth limits of ${named(some)} ${what}`, fix)
+    limitsKept.harms(namesOf(name, some.map(flowNameOf)), `the bandwidth limits of ${named(some)} ${what}`, fix)
   if (pods.length === 0) return []
   if (!isManaged(values) && !isManaged(wanted?.values))
     return [
@@ -104,8 +103,9 @@ function admitsAtItsPorts({ kube }: Facts, pod: Pod): boolean {
   return vpnInputPorts !== undefined && [...declared, ...ofServices].every((port) => vpnInputPorts.includes(port))
 }
 
+const needsNoSubnet = about('pod-firewalls', "no pod's firewall depends on flannel's subnet")
+
 function subnetFirewalls(pods: readonly Pod[], inventory: Inventory): Finding[] {
-  const here = about('pod-firewalls', "no pod's firewall depends on flannel's subnet")
   const loses = `The pod gets a /32 ${whenSubnetGoes(inventory)}`
   return [...Map.groupBy(pods, ({ managesNetwork }) => managesNetwork === 'gluetun')].map(([isGluetun, some]) => {
     const [who, fix] = isGluetun
@@ -114,7 +114,7 @@ function subnetFirewalls(pods: readonly Pod[], inventory: Inventory): Finding[] 
           "before the move, list all of the pod's ports in gluetun's FIREWALL_INPUT_PORTS. migrate sees that setting only as a value in the pod's spec, so otherwise accept the name too",
         ]
       : ['the VPN client', `before the move, ${admitPods}. migrate can't see that script, so then accept the name`]
-    return here.harms(
+    return needsNoSubnet.harms(
       subnetNames(some),
       `${who} in ${named(some)} admits clients by the pod's subnet. ${loses}. Then ${who} drops them`,
       fix,
@@ -122,41 +122,61 @@ function subnetFirewalls(pods: readonly Pod[], inventory: Inventory): Finding[] 
   })
 }
 
+const ownAddressOnly = about('pod-source-addresses', 'pods send only from their own address')
+
 /** Settings from a Secret or a file do not show, so such a pod may be a VPN's client. On the host network, that would take the node's routes. */
 function foreignSources(pods: readonly Pod[], { cilium }: Inventory): Finding[] {
   if (pods.length === 0 || String(valueAt(cilium.values, 'daemon.enableSourceIPVerification')) === 'false') return []
   return [
-    about('pod-source-addresses', 'pods send only from their own address').warns(
+    ownAddressOnly.warns(
       `${named(pods)} can route for others, as a VPN server does. Cilium drops a pod's packets that have another source address`,
       `migrate sees only recorded traffic. If one of these pods routes traffic for others, let it masquerade that traffic. Or write daemon.enableSourceIPVerification: false under cilium.values: then every pod can forge its source. If the pod is a VPN client, its subnet becomes a /32, so ${admitPods}`,
     ),
   ]
 }
 
-/** What native routing beside kube-proxy does otherwise than host-gw: docs/networks.md#host-gw */
-function directRouting(facts: Facts): Finding[] {
-  if (backendOf(facts) !== 'host-gw' || facts.kube.nodes.length < 2) return []
-  const here = about('native-like-host-gw', "Cilium's native routing behaves like flannel's host-gw")
-  return [
-    ...localNodePortsLost(facts, facts.flows, here),
-    here.warns(
-      "Cilium masquerades nothing between nodes. So firewalls and policies will see the address of the original client or pod, where they see a node's address today",
-      "allow the pod range in the nodes' firewalls",
-    ),
-  ]
+export const bandwidthLimitsKept: Rule = {
+  checks: [limitsKept],
+  accepts: {
+    'bandwidth-limit:NAMESPACE/WORKLOAD': "the pods' bandwidth limits are no longer enforced",
+    'bandwidth-limit-weaker:NAMESPACE/WORKLOAD':
+      "[Cilium's bandwidth manager](../values.md#bandwidth-limits) enforces only a part of the pods' limits, and none until it runs",
+  },
+  about: ['adopts-pods', 'switches-pods'],
+  step: 'pods-can-move',
+  ...asBeforeMove(['kube', 'kernel'], (now, { inventory }) =>
+    bandwidthLimits(now, networkedPods(now).filter(hasBandwidthLimit), inventory),
+  ),
+  reason:
+    "K3s enforces a pod's bandwidth annotations with a CNI plugin. Cilium ignores them by default, and no probe would notice.",
+  remedy: 'Remove the annotations, or set `bandwidthManager.enabled: true` and accept its weaker limits.',
+  restsOn: { report: 'cilium#15824, cilium#36351' },
+  examples: [{ fires: { 'kube.pods.8.ownNetwork': bandwidthLimit }, remedy: 'undo' }],
 }
 
-/** Says nothing where no pod has such a need. ServiceLB's pods route too, and masquerade. */
-export function networkNeedsMet(facts: Facts, inventory: Inventory): Finding[] {
-  const pods = networkedPods(facts)
-  const routers = pods.filter((pod) => pod.managesNetwork === 'may-route' && !isVpnClient(pod) && !isOfServiceLb(pod))
-  return [
-    ...bandwidthLimits(facts, pods.filter(hasBandwidthLimit), inventory),
-    ...directRouting(facts),
-    ...subnetFirewalls(
-      pods.filter((pod) => isVpnClient(pod) && !admitsAtItsPorts(facts, pod)),
-      inventory,
-    ),
-    ...foreignSources(routers, inventory),
-  ]
+export const vpnPodsWork: Rule = {
+  checks: [needsNoSubnet, ownAddressOnly],
+  accepts: {
+    'pod-subnet:NAMESPACE/WORKLOAD': 'a VPN client, such as gluetun, loses the subnet by which it admits clients',
+  },
+  about: ['switches-pods'],
+  step: 'pods-can-move',
+  reads: ['kube'],
+  find(now, { inventory }) {
+    const pods = networkedPods(now)
+    const clients = pods.filter((pod) => isVpnClient(pod) && !admitsAtItsPorts(now, pod))
+    // ServiceLB's pods route too, and masquerade.
+    const routers = pods.filter((pod) => pod.managesNetwork === 'may-route' && !isVpnClient(pod) && !isOfServiceLb(pod))
+    return [...subnetFirewalls(clients, inventory), ...foreignSources(routers, inventory)]
+  },
+  reason:
+    "On Cilium, a new pod has a /32, so a VPN client that admits its own subnet admits nobody. Cilium also drops a pod's packets that have another source address, as those of a VPN server may.",
+  remedy: "List the pod's ports in gluetun's `FIREWALL_INPUT_PORTS`, or admit the pod range. Let a server masquerade.",
+  restsOn: { report: 'sini/nix-config#108' },
+  examples: [
+    {
+      fires: { 'kube.pods.8': { vpnClient: true, managesNetwork: 'gluetun' } },
+      remedy: { 'kube.pods.8.vpnInputPorts': [8080] },
+    },
+  ],
 }

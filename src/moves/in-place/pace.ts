@@ -2,7 +2,7 @@
 import { duration } from '../../base/duration.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew } from '../../model/steps/finding.ts'
 import type { Network } from './facts.ts'
 
 /*
@@ -70,12 +70,13 @@ export function whyTooSlow(paces: readonly NodePace[]): string | null {
 /** To go back by itself, a node runs iptables once for each family. It begins 1.5 s before its lease ends, and has 2 s after that. */
 const mostStartMs = 1_500
 
+export const quickEnough: Check = about('handover-pace', 'the node is quick enough for a safe switch to Cilium')
+
 /** Says nothing of a node whose facts lack the time: the switch measures every node again, and waits for one that is too slow. */
 export function nodesQuick(facts: Facts): Finding[] {
-  const check = about('handover-pace', 'the node is quick enough for a safe switch to Cilium')
   return Object.values(facts.nodes).flatMap(({ name, host: { startMs: costMs } }) => {
     if (costMs === undefined) return []
-    const here = check.on(name)
+    const here = quickEnough.on(name)
     return costMs <= mostStartMs
       ? here.fine(`the node starts a program within ${mostStartMs} ms`)
       : here.blocks(

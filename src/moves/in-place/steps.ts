@@ -6,28 +6,17 @@ import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { keeperGone, lacksKeeper, ofKeeper, onNode } from '../../cluster/cilium/traces.ts'
 import { ipv6PodRange } from '../../cluster/flannel/network.ts'
 import { whilePodsChange } from '../../cluster/pods/starting.ts'
-import { isEarlierRelease } from '../../engine/formats.ts'
 import { bind } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type PlanningContext, type StepTable, withTraits } from '../../model/steps/declare.ts'
-import { all, minutes, onCluster, onEveryNode, preflightGate } from '../../model/steps/step.ts'
+import { all, minutes, onCluster, onEveryNode } from '../../model/steps/step.ts'
 import type { Traits } from '../../model/steps/traits.ts'
 import { podsAdopted } from './adopted.ts'
-import {
-  addressesInReach,
-  newPodsHeld,
-  nodesFit,
-  ownMtusKept,
-  podsAdoptable,
-  releaseProved,
-  settingsFit,
-  wireguardTested,
-} from './checks.ts'
 import { committed } from './committed.ts'
 import { decisionGone, decisionMade } from './decision.ts'
 import { layoutsOf } from './layout.ts'
 import { movedPodsAlike, podsRepaired } from './moved-pods.ts'
-import { holdMs, nodesQuick } from './pace.ts'
+import { holdMs } from './pace.ts'
 import { policyMapsAgree } from './policy-proof.ts'
 import { endpointsReady, keepersWork, tunnelsPassLargePackets } from './proof.ts'
 import { releaseSupportsSwitch, roomForFlannel } from './release-proof.ts'
@@ -70,25 +59,6 @@ const ofCommit: Traits = {
 const ofKeeperGone: Traits = { undoneIn: 'keeper', trace: keeperGone, traceInRollback: onNode(lacksKeeper) }
 
 export const handoverSteps = {
-  'handover-fits': ({ inventory, begun }) =>
-    preflightGate({
-      title: 'Running pods can move to Cilium',
-      why: 'No pod is restarted, so each must work with the interface that it has.',
-      reads: ['kube', 'host', 'k3s', 'network', 'handover', 'interfaces', 'sandboxes'],
-      check: (facts) => [
-        releaseProved(inventory, facts),
-        // A run that an earlier release began was approved without this name.
-        ...(begun && isEarlierRelease(begun.toolVersion) ? [] : wireguardTested(facts)),
-        settingsFit(inventory, facts),
-        ...nodesFit(facts, inventory),
-        ...nodesQuick(facts),
-        podsAdoptable(facts),
-        ...ownMtusKept(facts),
-        ...addressesInReach(facts),
-        ...newPodsHeld(facts),
-      ],
-    }),
-
   decision: {
     ...onCluster,
     title: 'Record in the cluster that the pods use flannel',

@@ -227,6 +227,7 @@ const keepServices: ChangeBody = {
   title: 'Let Services keep their pods while K3s restarts',
   why: 'Up to Kubernetes 1.34, a restarted kubelet reports pods as not ready until it has probed them. A Service with no pod on another node would refuse its clients.',
   operation: bind(servicesKept, () => undefined),
+  effects: ['keeps-services'],
   undoneIn: 'services',
   risk: 'during the restart of its node, a Service whose pods are all on that node also sends clients to a pod that fails',
 }

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
-import { jobPods, jobsRepeated } from '../../cluster/pods/running-jobs.ts'
+import { jobPods, jobsRepeated, outlivesSandbox } from '../../cluster/pods/running-jobs.ts'
 import { bind } from '../../engine/model.ts'
 import { awaiting } from '../../engine/patience.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -13,9 +13,8 @@ import {
   wave,
   withOptions,
 } from '../../model/steps/declare.ts'
-import { about } from '../../model/steps/finding.ts'
 import { minutes } from '../../model/steps/step.ts'
-import { podsStartAgain } from '../preflight/pod-checks.ts'
+import { podsStartAgain, startsAgain } from '../preflight/pod-checks.ts'
 import { podsRecreated, podsRecreatedApart, podsToFlannelOnRollback } from './to-cilium.ts'
 import { podsOnFlannel } from './to-flannel.ts'
 
@@ -58,6 +57,7 @@ const inWave = ({ nodes, number }: Wave, networks: Networks) =>
     // Nodes that move together could restart all replicas of a workload at once. With the networks apart they must: a pod may be
     // ready only when it reaches pods of the other nodes again.
     order: networks === 'connected' ? 'serial' : 'parallel',
+    ...(networks === 'apart' && { effects: ['switches-pods', 'restarts-pods', 'restarts-waves'] as const }),
     outage: { what: `each pod of ${nodes.join(', ')}, while it restarts`, expectedMs: restartMs },
     checkedAgainBy: `moved-${number}`,
   }) as const
@@ -80,17 +80,10 @@ export const podSteps = {
       now.kube.reachable
         ? awaiting('these pods are running, and may end', [
             ...podsStartAgain(now, wave?.nodes ?? inventory.nodes.map(({ name }) => name)),
-            // Without waves, K3s stops next. The other Jobs are named above.
-            ...(wave
-              ? []
-              : jobsRepeated(jobPods(now.kube).filter((pod) => pod.hostNetwork || pod.restartPolicy !== 'Never'))),
+            // Without waves, K3s stops next.
+            ...(wave ? [] : jobsRepeated(jobPods(now.kube).filter(outlivesSandbox))),
           ])
-        : [
-            about('pods-restart', 'every pod starts again after its sandbox was stopped').unknown(
-              'the Kubernetes API does not answer',
-              'when it answers, run migrate resume',
-            ),
-          ],
+        : [startsAgain.unknown('the Kubernetes API does not answer', 'when it answers, run migrate resume')],
     timeoutMs: minutes(5),
     // A plan that finds K3s stopped goes on with a move that has begun.
     when: () => facts.kube.reachable,

@@ -35,7 +35,6 @@ import { type Gate, preflightGate } from '../../model/steps/step.ts'
 import { backendKnown, familiesKnown } from './flannel-checks.ts'
 import { apiPaths, type Goal, goal, goalAmong, timed } from './goal.ts'
 import { filesLeftAlone, killallUnused, networkdKeepsRoutes, noAutomaticUpgrades } from './host-checks.ts'
-import { gitopsPaused } from './pod-checks.ts'
 import { idleFlags } from './uplink.ts'
 
 const ifLeftOut: Record<Goal, string> = {
@@ -188,7 +187,7 @@ export const clusterChecks = {
       check: (facts) => [...localApi(facts, inventory), ...nodeIpSet(facts), ...virtualAddresses(facts)],
     }),
 
-  'nobody-interferes': withOptions({ goal }, ({ inventory: { cilium }, goal }) =>
+  'nobody-interferes': withOptions({ goal }, ({ goal }) =>
     preflightGate({
       title: 'Nothing else changes the cluster during the run',
       why: 'An upgrade or a GitOps tool in the middle of the run would undo or break the move.',
@@ -197,10 +196,6 @@ export const clusterChecks = {
         ...(goal === 'cilium' ? [...networkdKeepsRoutes(facts), ...killallUnused(facts)] : []),
         ...noAutomaticUpgrades(facts),
         ...filesLeftAlone(facts),
-        ...gitopsPaused(
-          facts,
-          goal !== 'cilium' || cilium.move.kind !== 'in-place' ? 'the start' : cilium.wanted ? 'the stages' : 'never',
-        ),
       ],
     }),
   ),

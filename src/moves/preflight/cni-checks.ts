@@ -1,6 +1,7 @@
 import { posix } from 'node:path'
 import { z } from 'zod'
 import { parseJson } from '../../base/nesting.ts'
+import { isMove } from '../../cluster/cilium/before-move.ts'
 import { isInstalledByRun } from '../../cluster/cilium/health.ts'
 import type { CniFacts } from '../../cluster/host/cni.ts'
 import { conflistPath, conflistText, defaultConfDir } from '../../cluster/host/cni-files.ts'
@@ -9,6 +10,7 @@ import { usesPortmap } from '../../cluster/values/values.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
 
 /** The folders for CNI files differ between K3s releases, and Cilium's chart knows only one. */
@@ -47,17 +49,14 @@ const configurationsIn = ({ files }: CniFacts, folder: string) =>
     )
     .sort((a, b) => (a.path < b.path ? -1 : 1))
 
-/**
- * While K3s runs flannel, nobody notices files in the folder that containerd reads without it. Then they take the place of
- * Cilium's configuration, and pods get another network or no host ports.
- */
-export function cniFolderReady(facts: Facts, inventory: Inventory): Finding[] {
-  const check = about('cni-config', "containerd will use Cilium's CNI configuration")
+const usesCiliums = about('cni-config', "containerd will use Cilium's CNI configuration")
+
+function cniFolderReady(facts: Facts, inventory: Inventory): Finding[] {
   const wanted = pluginsIn(conflistText(usesPortmap(facts, inventory))) ?? []
   const found = Object.values(facts.nodes)
     .filter(runsFlannel)
     .flatMap(({ name, cni }) => {
-      const here = check.on(name)
+      const here = usesCiliums.on(name)
       const configurations = configurationsIn(cni, defaultConfDir)
       const others = configurations.filter(({ path }) => path > conflistPath).map(({ path }) => path)
       return [
@@ -88,23 +87,20 @@ export function cniFolderReady(facts: Facts, inventory: Inventory): Finding[] {
             ]),
       ]
     })
-  return orFine(found, check, `nothing else is in ${defaultConfDir}`)
+  return orFine(found, usesCiliums, `nothing else is in ${defaultConfDir}`)
 }
 
 const keepsOthers = z.object({ cni: z.object({ exclusive: z.literal(false) }) })
 
-/**
- * Service meshes and Multus add plugins to flannel's network. Cilium's configuration lacks them, so pods would start without
- * them: Linkerd's then crash, and Istio's traffic bypasses the mesh.
- */
-export function noOtherPlugins(facts: Facts): Finding[] {
-  const check = about('cni-plugins', "pods use no CNI plugins besides K3s' own")
+const ownPlugins = about('cni-plugins', "pods use no CNI plugins besides K3s' own")
+
+function noOtherPlugins(facts: Facts): Finding[] {
   // Another CNI in place of flannel is judged by K3s' flags. To remove its plugin would cut its pods off.
   const judged = Object.values(facts.nodes).filter((node) => runsFlannel(node) || isInstalledByRun(facts))
   const found = judged.flatMap(({ name, cni, k3s }) => {
     const [first] = configurationsIn(cni, k3s.cni.confDir)
     if (first === undefined) return []
-    const here = check.on(name)
+    const here = ownPlugins.on(name)
     const plugins = first.text === null ? null : pluginsIn(first.text)
     if (plugins === null)
       return here.unknown(`${first.path} cannot be read as a CNI configuration`, 'check that file yourself')
@@ -115,5 +111,40 @@ export function noOtherPlugins(facts: Facts): Finding[] {
       'remove the plugin before the run: Istio and Linkerd can use init containers instead. After the run, install it again for /etc/cni/net.d, with cni.exclusive: false in the values of Cilium',
     )
   })
-  return orFine(found, check, 'no configuration that containerd uses names another plugin')
+  return orFine(found, ownPlugins, 'no configuration that containerd uses names another plugin')
+}
+
+export const cniConfigurationFits: Rule = {
+  checks: [ownPlugins, usesCiliums],
+  accepts: { 'cni-renamed:FILE': "Cilium renames another program's CNI configuration" },
+  about: ['ends-trial', 'restarts-pods'],
+  step: 'pods-can-move',
+  reads: ['cni', 'k3s', 'kube'],
+  when: isMove,
+  find: (now, { inventory, made }) => [
+    ...noOtherPlugins(now),
+    // The run writes its own files into that folder.
+    ...cniFolderReady(now, inventory).filter(({ accept }) => made.length === 0 || accept !== undefined),
+  ],
+  reason:
+    "Cilium's CNI configuration lacks the plugins of Istio, Linkerd or Multus, so pods would start without them. Without flannel, containerd reads the first file in `/etc/cni/net.d`, and Cilium renames the others.",
+  remedy: 'Remove the plugin, or move the file away. To keep a file, set `cni.exclusive: false` under `cilium.values`.',
+  restsOn: { source: 'Cilium v1.19.6, daemon/cmd/cni/config.go' },
+  examples: [
+    {
+      fires: {
+        'a1.cni.files': {
+          '/etc/cni/net.d/87-podman.conflist': {
+            path: '/etc/cni/net.d/87-podman.conflist',
+            type: 'file',
+            sizeBytes: 2,
+            mode: 420,
+            text: '{}',
+            sha256: null,
+          },
+        },
+      },
+      remedy: { 'inventory.cilium.values.cni.exclusive': false },
+    },
+  ],
 }

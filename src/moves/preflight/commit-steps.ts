@@ -5,23 +5,22 @@ import { firewallsNotBypassed } from '../../cluster/cilium/old-iptables.ts'
 import { noStrayMembers } from '../../cluster/datastore/checks.ts'
 import { inventoryComplete } from '../../cluster/k3s/checks.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
-import { jobsRepeated, longJobPods } from '../../cluster/pods/running-jobs.ts'
+import { atStart, judge } from '../../model/rules/judge.ts'
 import type { StepTable } from '../../model/steps/declare.ts'
 import { minutes } from '../../model/steps/step.ts'
-import { commitChanges, stillUsesFlannelInTrial } from '../in-place/commit-changes.ts'
+import { commitChangesNothing, stillUsesFlannelInTrial } from '../in-place/commit-changes.ts'
 import { allOnCilium, keepersWork } from '../in-place/proof.ts'
-import { servicesStillKept } from '../writes/steps.ts'
 import { nodesAcceptPods } from './pods-accepted.ts'
 
 export const commitChecks = {
-  'trial-holds': ({ inventory, facts: { flows } }) => ({
+  'trial-holds': ({ inventory, facts: planned }) => ({
     kind: 'gate',
     title: 'The cluster is still on Cilium, and healthy',
     why: 'The trial of Cilium may have lasted for days.',
     isPrecondition: true,
-    reads: ['unit', 'k3s', 'host', 'network', 'kube', 'etcd', 'netfilter', 'firewall', 'handover', 'writes'],
+    reads: ['unit', 'k3s', 'host', 'network', 'kube', 'etcd', 'netfilter', 'firewall', 'handover'],
     check(now) {
-      const facts = { ...now, ...(flows && { flows }) }
+      const facts = { ...now, ...(planned.flows && { flows: planned.flows }) }
       // On the other nodes, the owner's rules judge the pods already.
       const nodes = Object.fromEntries(Object.entries(facts.nodes).filter(([, node]) => stillUsesFlannelInTrial(node)))
       return [
@@ -33,9 +32,8 @@ export const commitChecks = {
         allOnCilium(facts),
         ...firewallsNotBypassed(facts, 'warns'),
         ...(Object.keys(nodes).length > 0 ? nodesAcceptPods({ ...facts, nodes }, inventory) : []),
-        ...commitChanges(facts),
-        ...jobsRepeated(longJobPods(facts.kube)),
-        ...servicesStillKept(facts),
+        // The commit's question shows its warnings.
+        ...judge([commitChangesNothing], now, atStart({ inventory, facts: planned }, ['ends-trial'])),
       ]
     },
     timeoutMs: minutes(5),

@@ -1,26 +1,27 @@
+import { asBeforeMove } from '../../cluster/cilium/before-move.ts'
 import { nodePortsOf, type PortRange } from '../../cluster/k3s/service-flags.ts'
 import { workloadTitle } from '../../cluster/pods/workload.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import type { Rule } from '../../model/rules/rule.ts'
+import { about, type Check, firstFew } from '../../model/steps/finding.ts'
 
-/**
- * Whether host ports and ServiceLB, which ports 80 and 443 depend on, will work with Cilium: through the portmap plugin,
- * or through Cilium if it replaces kube-proxy.
- * @param nodePorts Cilium's range
- */
+export const hostPortsKept: Check = about('host-ports-kept', 'host ports and ServiceLB keep working')
+
+const findsIptables = about('portmap-iptables', 'the portmap plugin finds iptables')
+
+/** @param nodePorts Cilium's range */
 export function hostPorts(facts: Facts, inventory: Inventory, nodePorts: PortRange = nodePortsOf(facts)): Finding[] {
-  const here = about('host-ports-kept', 'host ports and ServiceLB keep working')
   const pods = facts.kube.pods.filter((pod) => !pod.hostNetwork && portsOf(pod).length > 0)
-  if (pods.length === 0) return [here.fine('no pod has a host port')]
+  if (pods.length === 0) return [hostPortsKept.fine('no pod has a host port')]
   const used = portsNamed(pods)
   if (!inventory.cilium.kubeProxyReplacement) {
     const without = Object.values(facts.nodes).filter(({ host }) => host.commands.iptables === false)
     return [
-      here.fine(`${used}; through the portmap plugin`),
+      hostPortsKept.fine(`${used}; through the portmap plugin`),
       ...without.map(({ name }) =>
-        about('portmap-iptables', 'the portmap plugin finds iptables')
+        findsIptables
           .on(name)
           .blocks(
             'the plugin needs the iptables program, and neither the node nor its K3s has one',
@@ -34,12 +35,12 @@ export function hostPorts(facts: Facts, inventory: Inventory, nodePorts: PortRan
   const dead = pods.filter((pod) => portsOf(pod).some(isDead))
   return dead.length > 0
     ? [
-        here.blocks(
+        hostPortsKept.blocks(
           `where Cilium replaces kube-proxy, host ports from ${first} to ${last} do not work: ${portsNamed(dead)}`,
           'give these pods other host ports',
         ),
       ]
-    : [here.fine(`${used}; through Cilium, which replaces kube-proxy`)]
+    : [hostPortsKept.fine(`${used}; through Cilium, which replaces kube-proxy`)]
 }
 
 const portsNamed = (pods: Facts['kube']['pods']): string =>
@@ -51,3 +52,18 @@ const portsOf = (pod: Facts['kube']['pods'][number]): number[] => [
     ...(pod.containerPorts ?? []).flatMap(({ hostPort }) => (hostPort === null ? [] : [hostPort])),
   ]),
 ]
+
+export const hostPortsWork: Rule = {
+  checks: [hostPortsKept, findsIptables],
+  about: ['switches-pods'],
+  step: 'pods-can-move',
+  ...asBeforeMove(['kube', 'host', 'unit', 'k3s'], (now, { inventory }) => hostPorts(now, inventory)),
+  reason:
+    'Beside kube-proxy, the portmap plugin serves host ports and ServiceLB, and it runs iptables. Without kube-proxy, Cilium serves them, except in the range of NodePorts.',
+  remedy: 'Install iptables, or give the pods other host ports.',
+  restsOn: {
+    source:
+      'CNI plugins v1.9.1, plugins/meta/portmap/portmap_iptables.go; Cilium v1.19.6, Documentation/network/kubernetes/kubeproxy-free.rst',
+  },
+  examples: [{ fires: { 'a1.host.commands.iptables': false }, remedy: { 'a1.host.commands.iptables': true } }],
+}

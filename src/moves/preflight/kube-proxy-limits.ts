@@ -29,10 +29,19 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { isDualStack } from '../../model/facts/ipv6.ts'
 import { announcements } from '../../model/steps/announcements.ts'
-import { about, firstFew, namesOf, newSince, onlyWarning, orFine, unlessUnused } from '../../model/steps/finding.ts'
+import {
+  about,
+  type Check,
+  firstFew,
+  namesOf,
+  newSince,
+  onlyWarning,
+  orFine,
+  unlessUnused,
+} from '../../model/steps/finding.ts'
 import { isCeph } from './volume-checks.ts'
 
-const check = about('limits-without-kube-proxy', 'no limitation of Cilium without kube-proxy applies')
+export const noLimit: Check = about('limits-without-kube-proxy', 'no limitation of Cilium without kube-proxy applies')
 
 type Service = Facts['kube']['services'][number]
 /** @param start the values with which Cilium serves Services now. Absent: kube-proxy does */
@@ -44,7 +53,7 @@ const named = (those: readonly { namespace?: string; name: string }[]): string =
 const servicesInPackets: Limit = (facts, values) => {
   const users = packetServiceUsers(facts)
   if (users.length === 0 || isOn(values, 'socketLB.hostNamespaceOnly')) return null
-  return check[needsPacketServices(facts) ? 'blocks' : 'warns'](
+  return noLimit[needsPacketServices(facts) ? 'blocks' : 'warns'](
     `without socketLB.hostNamespaceOnly, Services can fail for ${users.join(', ')}`,
     "write socketLB.hostNamespaceOnly: true in Cilium's values",
   )
@@ -59,7 +68,7 @@ const sctp: Limit = ({ kube }, values) => {
     ),
   )
   if (broken.length === 0) return null
-  return check.blocks(
+  return noLimit.blocks(
     `Cilium serves SCTP only with sctp.enabled, and never translates SCTP ports: ${named(broken)}`,
     'write sctp.enabled: true, and give these Services no NodePort and a targetPort that is the number of their port. Or keep kube-proxy',
   )
@@ -74,7 +83,7 @@ const loopbackHostPorts: Limit = ({ kube, nodes }) => {
       !hostNetwork && containerPorts.some(({ hostIp }) => hostIp?.startsWith('127.')) && !hasCookies(node),
   )
   if (pods.length === 0) return null
-  return check.harms(
+  return noLimit.harms(
     namesOf('loopback-port', pods.map(flowNameOf)),
     `before Linux 5.14, Cilium ignores host ports with a hostIP on loopback: ${named(pods)}`,
     'update the kernel of their nodes, or let their clients on the node use a Service. Or keep kube-proxy',
@@ -88,7 +97,7 @@ const ipv6Loopback: Limit = ({ kube }) => {
     ...kube.pods.filter(({ hostNetwork, hostPorts }) => !hostNetwork && hostPorts.length > 0),
   ]
   if (!isDualStack(kube) || open.length === 0) return null
-  return check.notes(
+  return noLimit.notes(
     `NodePorts and host ports will answer programs on the node at ::1, as they do at 127.0.0.1: ${named(open)}`,
     'nothing to do, unless a program on a node expects these ports to be closed at ::1',
   )
@@ -103,7 +112,7 @@ const cephPeers: Limit = ({ kube, nodes, obstacles }) => {
   const fix = 'update to Linux 5.8 or later first'
   const lacking = old.filter(({ host }) => !/\.el\d/.test(host.kernel))
   if (lacking.length > 0 && kube.services.some(({ name }) => name.startsWith('rook-ceph-mon-')))
-    return check.harms(
+    return noLimit.harms(
       namesOf(
         'ceph-refused',
         lacking.map(({ name }) => name),
@@ -111,7 +120,7 @@ const cephPeers: Limit = ({ kube, nodes, obstacles }) => {
       `${refuses}. Rook's monitors have Services, and the kernel of ${named(lacking)} is too old`,
       `${fix}. Or keep kube-proxy`,
     )
-  return check.warns(
+  return noLimit.warns(
     `${refuses}. The kernel of ${named(old)} may be too old`,
     `migrate can't see whether that kernel has them, or which address your monitors have. If in doubt, ${fix}`,
   )
@@ -122,7 +131,7 @@ const staleUdpSockets: Limit = ({ nodes }, values) => {
   const lacking = Object.values(nodes).filter(({ kernel }) => kernel?.endsSockets === false)
   if (lacking.length === 0) return null
   const whose = isOn(values, 'socketLB.hostNamespaceOnly') ? 'of the node and of hostNetwork pods' : 'of pods'
-  return check.warns(
+  return noLimit.warns(
     `the kernel of ${named(lacking)} can't close sockets on Cilium's behalf. Connected UDP sockets ${whose} keep sending to a Service's pod after it is gone`,
     'use a kernel with CONFIG_INET_DIAG, CONFIG_INET_UDP_DIAG and CONFIG_INET_DIAG_DESTROY, or restart UDP clients when they hang',
   )
@@ -133,7 +142,7 @@ const neighbours: Limit = ({ nodes }, values) => {
   if (!usesXdp && !isOn(values, 'l2NeighDiscovery.enabled')) return null
   const several = Object.values(nodes).filter((node) => devicesOf(node, values).length > 1)
   if (several.length === 0) return null
-  return check.warns(
+  return noLimit.warns(
     `Cilium has several devices on ${named(several)}. Cilium's neighbour discovery may not notice when these devices change`,
     "restart a node's Cilium agent after you add or remove an interface there",
   )
@@ -142,7 +151,7 @@ const neighbours: Limit = ({ nodes }, values) => {
 const twoTranslators: Limit = (_facts, values) =>
   isOn(values, 'bpf.masquerade') || values.enableIPv4Masquerade === false
     ? null
-    : check.notes(
+    : noLimit.notes(
         'iptables masquerades packets while Cilium serves NodePorts. If both choose the same source port, a connection is dropped',
         'if that happens, write bpf.masquerade: true in a values file, and run migrate again',
       )
@@ -155,7 +164,7 @@ const routedClients: Limit = ({ kube, flows }, values) => {
     flows?.flows.some(
       ({ client, server, via }) => client.kind === 'network' && server.kind === 'workload' && via === 'direct',
     ) ?? true
-  return check[isRouted ? 'warns' : 'notes'](
+  return noLimit[isRouted ? 'warns' : 'notes'](
     `with eBPF masquerading, an external client that an ipBlock allows may fail to reach a pod's address through another node: ${named(ranged)}`,
     "migrate can't see your network's routes. If it has one to the pods' range, route each node's range to that node. Or leave bpf.masquerade off",
   )
@@ -191,7 +200,7 @@ const externalIps: Limit = (facts, values, _version, start) => {
   )
   const forPods = failsPods(values) ? 'Without socketLB.hostNamespaceOnly' : 'With externalTrafficPolicy: Local'
   const harm = (lost: readonly Service[], more = '') =>
-    check.harms(
+    noLimit.harms(
       namesOf('external-ip', lost.map(namespacedName)),
       `${announcements['external-ips']}. So nodes will reach these externalIPs only if your network routes the addresses back to a node. ${forPods}, the same applies to pods: ${named(lost)}${more}`,
       "let these clients use the Service's ClusterIP. For a Service without externalTrafficPolicy: Local, bpf.disableExternalIPMitigation: true restores kube-proxy's behaviour",
@@ -212,7 +221,7 @@ const nodePortsOfOthers: Limit = (facts) => {
     (one) => one.ports.some(({ nodePort }) => nodePort !== null) && (one.localOnly || guarded.includes(named([one]))),
   )
   if (opened.length === 0 || facts.kube.nodes.length === 1) return null
-  return check.notes(
+  return noLimit.notes(
     `a node will reach its own pods through the NodePorts of other nodes, although externalTrafficPolicy: Local or a policy refuses that today: ${named(opened)}`,
     'nothing to do, unless a check on a node expects that refusal. A node can always reach its own pods',
   )
@@ -222,7 +231,7 @@ const podsAtNodePorts: Limit = (facts, values, version) => {
   const { kube } = facts
   const doors = kube.services.filter(({ ports }) => ports.some(({ nodePort }) => nodePort !== null))
   if (!choosesAtClient(values, version) || doors.length === 0) return null
-  return check.notes(
+  return noLimit.notes(
     `pods will reach the NodePorts of other nodes as they reach the Service itself, also where externalTrafficPolicy: Local or a policy refuses that today: ${named(doors)}`,
     "no pod gains a server that it can't reach at the ClusterIP. In policies, allow the client pod and the Service's pod, not a node's address",
   )
@@ -245,7 +254,7 @@ const callersRefused: Limit = (facts, values, version, start) => {
   const [cause, keep] = start
     ? ['With these values', 'loadBalancer.mode and socketLB.hostNamespaceOnly as they are']
     : ['Without kube-proxy', 'kube-proxy']
-  return check.harms(
+  return noLimit.harms(
     namesOf('node-port-callers', cut.map(namespacedName)),
     `pods were recorded calling another node's NodePort of ${named(cut)}. ${cause}, ${firstFew([...new Set(cut.flatMap(refusing))])} will see the pod at the other end instead of a node, and ${isUnsure ? 'may ' : ''}refuse the call`,
     `allow the pods at the other end in the policy, by their labels and at the port of the Service's pods. Or keep ${keep}${isUnsure ? `. ${notJudged}` : ''}`,
@@ -255,7 +264,7 @@ const callersRefused: Limit = (facts, values, version, start) => {
 /** Cilium turns such a connection into one to the pod's own address, which never leaves the pod. */
 const podsAtThemselves: Limit = ({ kube }, values) => {
   if (!balancesInPods(values) || kube.policies.length === 0) return null
-  return check.notes(
+  return noLimit.notes(
     'a pod will reach itself through a Service or a host port, even if its policies refuse that today',
     'nothing to do: a pod can always reach its own address',
   )
@@ -269,7 +278,7 @@ const largeDatagrams: Limit = ({ kube }, values) => {
       ports.some(({ protocol, nodePort }) => protocol === 'UDP' && (nodePort !== null || addresses.length > 0)),
   )
   if (valueAt(values, 'loadBalancer.mode') !== 'dsr' || doors.length === 0) return null
-  return check.harms(
+  return noLimit.harms(
     namesOf('large-datagrams', doors.map(namespacedName)),
     `with direct server return (DSR), UDP packets from outside that fill the MTU or are fragmented get lost on their way to another node: ${named(doors)}`,
     'write loadBalancer.mode: hybrid, or set externalTrafficPolicy: Local',
@@ -297,6 +306,8 @@ const unseenClients = (values: Values): [isLost: boolean, who: string, value: st
   [returnsDirectly(values), 'clients that use TCP Fast Open', 'loadBalancer.mode: snat'],
 ]
 
+export const noUser: Check = about('kube-proxy-users', 'all clients can do without kube-proxy')
+
 /** One finding for all, because every cluster gets it. */
 function unseen(facts: Facts, values: Values, start?: Values): Finding[] {
   // A cluster that serves its own LoadBalancer addresses needs no load balancer in front of it.
@@ -306,7 +317,7 @@ function unseen(facts: Facts, values: Values, start?: Values): Finding[] {
   const isUnlikely = balancesItself && lost.every(([, who]) => who === outerBalancers)
   if (lost.length === 0) return []
   return [
-    about('kube-proxy-users', 'all clients can do without kube-proxy')[isUnlikely ? 'notes' : 'unsure'](
+    noUser[isUnlikely ? 'notes' : 'unsure'](
       `migrate can't see whether you have these clients, and they would stop working: ${lost.map(([, who]) => who).join('; ')}`,
       `if you have such clients, write the matching value in Cilium's values (in the same order): ${lost.map(([, , value]) => value).join('; ')}`,
     ),
@@ -336,7 +347,7 @@ export function limitsWithoutKubeProxy(facts: Facts, values: Values, version: st
   const found = limits.flatMap((limit) => limit(facts, values, version) ?? [])
   return [
     ...nodePortsFit(facts, values),
-    ...orFine(found, check, 'migrate found no client that needs kube-proxy'),
+    ...orFine(found, noLimit, 'migrate found no client that needs kube-proxy'),
     ...unseen(facts, values),
   ]
 }
@@ -346,7 +357,7 @@ function hintsEnd({ kube }: Facts, start: Values, end: Values): Finding[] {
   const hinted = kube.services.filter(({ distribution }) => distribution !== undefined)
   if (hinted.length === 0 || !isOn(start, serviceTopology) || isOn(end, serviceTopology)) return []
   return [
-    check.harms(
+    noLimit.harms(
       namesOf('distribution-ends', hinted.map(namespacedName)),
       `with these values, Cilium ignores trafficDistribution and topology hints: ${named(hinted)}`,
       `keep ${serviceTopology} as it is`,

@@ -1,7 +1,9 @@
 /** What Cilium changes at the external addresses of Services, mostly with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
 
 import { podsBehind } from '../../access/kube/services.ts'
+import { asBeforeMove } from '../../cluster/cilium/before-move.ts'
 import { servesBalancersBesideKubeProxy, tellsHostPortFromBalancer } from '../../cluster/cilium/release-table.ts'
+import { backendOf } from '../../cluster/flannel/network.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
@@ -13,10 +15,12 @@ import { servicesAtNodes } from '../../cluster/values/node-addresses.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { announcements } from '../../model/steps/announcements.ts'
 import {
   type About,
   about,
+  type Check,
   firstFew,
   namesOf,
   orFine,
@@ -42,22 +46,25 @@ export function lacksPodOnSomeNode({ kube }: Facts, service: Service): boolean {
   return kube.nodes.length > 1 && kube.nodes.some(({ name }) => !served.has(name))
 }
 
+const addressesReached = about('external-addresses', 'pods reach the external addresses of Services')
+
 /** For a Cilium on K3s' own pod range. With another range, `localServices` says more. */
 export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Finding[] {
-  const check = about('external-addresses', 'pods reach the external addresses of Services')
   const { services, nodes } = facts.kube
   if (services.some(({ localOnly }) => localOnly === undefined))
-    return [check.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain)]
+    return [
+      addressesReached.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain),
+    ]
   const local = services.filter(({ localOnly }) => localOnly && nodes.length > 1)
   const balanced = local.filter(({ type }) => type === 'LoadBalancer')
   // These releases then take a pod for a client outside.
   const hasFault =
     servesBalancersBesideKubeProxy(cilium.version) && !cilium.kubeProxyReplacement && kubeProxyRuns(facts)
   const warn = (some: readonly Service[], detail: (names: string) => string, fix: string) =>
-    some.length === 0 ? [] : [check.warns(detail(named(some)), fix)]
+    some.length === 0 ? [] : [addressesReached.warns(detail(named(some)), fix)]
   const harm = (all: readonly Service[], detail: (names: string) => string, fix: string) => {
     const some = all.filter((one) => lacksPodOnSomeNode(facts, one))
-    return some.length === 0 ? [] : [check.harms(localAddressNames(some), detail(named(some)), fix)]
+    return some.length === 0 ? [] : [addressesReached.harms(localAddressNames(some), detail(named(some)), fix)]
   }
   const ofPods = [
     ...harm(
@@ -85,7 +92,7 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
   ]
   return orFine(
     found,
-    check,
+    addressesReached,
     `Services with externalTrafficPolicy: Local: ${services.filter(({ localOnly }) => localOnly).length}`,
   )
 }
@@ -126,6 +133,8 @@ export function localNodePortsLost(
   ]
 }
 
+export const reachedDirectly: Check = about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly')
+
 /**
  * Without kube-proxy, ServiceLB's host port and the Service's address are one entry for Cilium, and the last one written wins.
  * @param isReplaced a later stage of this plan replaces ServiceLB
@@ -142,7 +151,6 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplac
       (one.localOnly || limitsEgress || guarded.includes(named([one])) || hasUdp(one)),
   )
   if (harmed.length === 0) return []
-  const here = about('servicelb-bypassed', 'clients of ServiceLB reach their Service directly')
   const detail = `without kube-proxy, Cilium ${version} may send clients through ServiceLB's pod, after any restart of an agent (cilium#44730). Then policies, and Services with externalTrafficPolicy: Local, see that pod as the client, and large UDP packets are lost: ${named(harmed)}`
   const untilAddresses = 'That ends with the stage addresses, which replaces ServiceLB'
   const keep = 'keep kube-proxy'
@@ -164,8 +172,8 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplac
   if (names.length === 0)
     return [
       isReplaced
-        ? here.notes(`${detail}. ${untilAddresses}`)
-        : here.warns(
+        ? reachedDirectly.notes(`${detail}. ${untilAddresses}`)
+        : reachedDirectly.warns(
             detail,
             `migrate can't see whether a client that was not recorded depends on that. If one does, ${fix}`,
           ),
@@ -178,5 +186,73 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplac
     isReplaced && untilAddresses,
   ].filter(Boolean)
   // The stage addresses comes after the fault has begun.
-  return [here.harms(names, [detail, ...effects].join('. '), names.length > withUdp.length ? keep : fix)]
+  return [reachedDirectly.harms(names, [detail, ...effects].join('. '), names.length > withUdp.length ? keep : fix)]
+}
+
+/**
+ * kube-proxy lets pods of its cluster-cidr reach external addresses of such Services on every node. Cilium's pods have another range.
+ */
+export function localServices(facts: Facts): Finding[] {
+  const { services } = facts.kube
+  if (services.some(({ localOnly }) => localOnly === undefined))
+    return [
+      addressesReached.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain),
+    ]
+  const found = services.filter((one) => one.localOnly && lacksPodOnSomeNode(facts, one))
+  if (found.length === 0)
+    return [addressesReached.fine('no Service with externalTrafficPolicy: Local lacks a pod on some node')]
+  return [
+    unlessUnused(
+      facts,
+      ({ client, via }) => client.kind === 'workload' && (via === 'external-address' || via === 'node'),
+      addressesReached.harms(
+        localAddressNames(found),
+        `after the move, ${announcements['local-on-new-range']}: ${firstFew(found.map(namespacedName))}. Single sign-on and cert-manager's self-check call such addresses`,
+        'run a pod of each of these Services on every node, or set cilium.podCidr in the inventory to keep',
+      ),
+    ),
+  ]
+}
+
+const likeHostGw = about('native-like-host-gw', "Cilium's native routing behaves like flannel's host-gw")
+
+/** What native routing beside kube-proxy does otherwise than host-gw: docs/networks.md#host-gw */
+function directRouting(facts: Facts): Finding[] {
+  if (backendOf(facts) !== 'host-gw' || facts.kube.nodes.length < 2) return []
+  return [
+    ...localNodePortsLost(facts, facts.flows, likeHostGw),
+    likeHostGw.warns(
+      "Cilium masquerades nothing between nodes. So firewalls and policies will see the address of the original client or pod, where they see a node's address today",
+      "allow the pod range in the nodes' firewalls",
+    ),
+  ]
+}
+
+export const localServicesReached: Rule = {
+  checks: [addressesReached, likeHostGw],
+  accepts: {
+    'local-address:NAMESPACE/SERVICE':
+      "pods reach this Service's external addresses only from nodes that run one of its pods, or lose its NodePorts on other nodes",
+  },
+  about: ['switches-pods'],
+  step: 'ranges-free',
+  ...asBeforeMove(['kube', 'unit', 'k3s', 'host', 'kernel'], (now, { inventory: { cilium } }) => [
+    ...(cilium.move.kind === 'in-place' ? localAddressesReached(now, cilium) : localServices(now)),
+    ...directRouting(now),
+  ]),
+  reason:
+    'kube-proxy lets every pod reach a Service with `externalTrafficPolicy: Local` at its external addresses. On Cilium, a pod [may count as a client outside](../traffic.md#from-the-switch-on).',
+  remedy: "Let pods use the Service's own name, or run a pod of it on every node.",
+  restsOn: { report: 'cilium#47204' },
+  examples: [
+    {
+      fires: { 'kube.services.2.localOnly': true },
+      remedy: {
+        'kube.pods.9.labels': {
+          'app.kubernetes.io/instance': 'traefik-kube-system',
+          'app.kubernetes.io/name': 'traefik',
+        },
+      },
+    },
+  ],
 }

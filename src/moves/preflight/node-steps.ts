@@ -5,13 +5,9 @@ import { ipv6StaysOff } from '../../cluster/firewall/ipv6-off.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { bpfMounted, cgroupV2, kernelOptions, rpFilter } from '../../cluster/host/kernel-checks.ts'
 import { programsInstalled } from '../../cluster/host/programs.ts'
-import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
 import { noIdleCiliumPolicies, policiesEnforcedNow } from '../../cluster/policies/checks.ts'
 import { btfNeed } from '../../cluster/values/btf.ts'
-import { devicesFit } from '../../cluster/values/device-checks.ts'
 import { mtuFits } from '../../cluster/values/mtu-checks.ts'
-import { nodePortsFit } from '../../cluster/values/node-ports.ts'
-import { rangeLargeEnough, rangesFree } from '../../cluster/values/pod-range-checks.ts'
 import { ciliumValues } from '../../cluster/values/values.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -22,29 +18,10 @@ import { pathsOfValues } from '../../traffic/probes/node-paths.ts'
 import { checksumOffload } from './card-checks.ts'
 import { goal, goalAmong, timed } from './goal.ts'
 import { clocksAgree, diskSpaceFree, namesResolve } from './host-checks.ts'
-import { localServices } from './kube-proxy-checks.ts'
-import { limitsWithoutKubeProxy } from './kube-proxy-limits.ts'
-import { localAddressesReached, serviceLbBypassed } from './local-addresses.ts'
 import { foreignRules, oneIptablesBackend, rulesOfIptablesOnly } from './netfilter-checks.ts'
 import { firewallOpen, portsOpen, tunnelOpenInWireguard, tunnelStaysInTailscale } from './network-checks.ts'
 import { nodesAcceptPods, nodesAcceptRoutedPods } from './pods-accepted.ts'
 import { sameUplink } from './uplink.ts'
-
-function valuesFitNodes(facts: Facts, inventory: Inventory): Finding[] {
-  const found = mtuFits(facts, inventory)
-  // Without the nodes' interfaces there are no values.
-  if (found.some(isBlocking)) return found
-  const values = ciliumValues(inventory, facts, 'enforcing')
-  // The move leaves kube-proxy running, but Cilium takes the packets of Services before it.
-  const takesOver = inventory.cilium.kubeProxyReplacement && kubeProxyRuns(facts)
-  const services = takesOver ? limitsWithoutKubeProxy : nodePortsFit
-  return [
-    ...found,
-    ...devicesFit(facts, values),
-    ...(values.kubeProxyReplacement ? services(facts, values, inventory.cilium.version) : []),
-    ...(values.kubeProxyReplacement && takesOver ? serviceLbBypassed(facts, inventory.cilium) : []),
-  ]
-}
 
 /** Without the nodes' interfaces there are no values, and `ranges-free` blocks. */
 const firewallKeptInMove = (facts: Facts, inventory: Inventory): Finding[] =>
@@ -75,22 +52,6 @@ export const nodeChecks = {
         ],
       }),
     ),
-  ),
-
-  'ranges-free': withOptions({ besideFlannel }, ({ inventory, besideFlannel }) =>
-    preflightGate({
-      title: "Cilium's pod range and tunnel port are free, and the MTU fits",
-      why: "The pod range can't be changed later, and the tunnel fails silently if its port is in use.",
-      reads: ['network', 'k3s', 'host', 'kube', 'kernel'],
-      check: (facts) => [
-        ...rangesFree(facts, inventory, besideFlannel),
-        ...rangeLargeEnough(facts, inventory),
-        ...(inventory.cilium.move.kind === 'in-place'
-          ? localAddressesReached(facts, inventory.cilium)
-          : localServices(facts)),
-        ...valuesFitNodes(facts, inventory),
-      ],
-    }),
   ),
 
   'hosts-fit': ({ inventory }) =>

@@ -1,5 +1,4 @@
-/** Pods get addresses from a new range. What names the old one, such as a list of trusted proxies, stops matching them. */
-
+import { isMove } from '../../cluster/cilium/before-move.ts'
 import { installedPool, k3sPodRange } from '../../cluster/cilium/kept-range.ts'
 import { backendOf, ipv6PodRange } from '../../cluster/flannel/network.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
@@ -9,6 +8,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 
 const ofBackend = {
@@ -133,4 +133,28 @@ export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
     check,
     `${change}. No ConfigMap or workload names the old pod range. Secrets and volumes were not searched`,
   )
+}
+
+export const noSettingNamesOldRange: Rule = {
+  checks: [check],
+  accepts: {
+    'old-range:KIND/NAMESPACE/NAME': 'a setting of that object stops matching the pods, or the nodes',
+    'not-searched:KIND': "the objects of this kind were not all searched for flannel's pod range",
+    'pods-through-proxy': 'K3s sends requests for the new pod range to its HTTP proxy',
+  },
+  about: ['switches-pods', 'restarts-pods'],
+  step: 'pods-can-move',
+  reads: ['kube', 'obstacles', 'unit', 'k3s'],
+  find: (now, run) => (isMove(run) ? oldRangeUnused(now, run.inventory) : ciliumRangeUnused(now)),
+  reason:
+    "When pods get [a new range](../restarting-pods.md), a setting that names the former one stops matching them, such as a list of trusted proxies. In a move in place, only a node's source address changes, from `.0` to `.1`. Secrets and volumes are not searched.",
+  remedy: 'Add the new range beside the old one.',
+  restsOn: { seen: 'docs/traffic.md' },
+  examples: [
+    {
+      in: 'restarts',
+      fires: { 'obstacles.rangeHolders.found+': { what: 'ConfigMap web/proxies', bits: 16 } },
+      remedy: { 'obstacles.rangeHolders.found.2.beside': ['10.52.0.0/16'] },
+    },
+  ],
 }

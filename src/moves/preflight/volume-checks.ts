@@ -3,10 +3,12 @@
 import ipaddr from 'ipaddr.js'
 import semver from 'semver'
 import { podsBehind } from '../../access/kube/services.ts'
+import { asBeforeMove, isMove } from '../../cluster/cilium/before-move.ts'
 import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, type Check, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import { notRead } from './pod-checks.ts'
 
@@ -123,8 +125,9 @@ function nfsFixIn(kernel: string): 'fixed' | 'faulty' | 'unknown' {
   return 'unknown'
 }
 
+export const nfsKept: Check = about('nfs-volumes', 'NFS volumes keep working')
+
 export function nfsThroughServices(facts: Facts): Finding[] {
-  const check = about('nfs-volumes', 'NFS volumes keep working')
   const { behind = [], perhaps = [] } = Object.groupBy(volumesOf(facts), (volume) => {
     const { kind, accessModes, server = '' } = volume
     if (sharesByNfs.includes(kind) && accessModes.includes('ReadWriteMany')) return 'behind'
@@ -141,10 +144,12 @@ export function nfsThroughServices(facts: Facts): Finding[] {
     ...(perhaps.length > 0 ? ['the servers are Services'] : []),
   ]
   // Only a kernel that is known to lack the fix makes a volume block.
-  const found = volumesUnread(check, facts).map((one) => (faulty.length > 0 ? one : check.unsure(one.detail, one.fix)))
+  const found = volumesUnread(nfsKept, facts).map((one) =>
+    faulty.length > 0 ? one : nfsKept.unsure(one.detail, one.fix),
+  )
   if (hanging.length > 0)
     found.push(
-      check.harms(
+      nfsKept.harms(
         namesOf('volume-hangs', claimsOf(hanging)),
         `the servers of these volumes are Services, and the kernel of ${nodes} lacks the fix for cilium#21541. Without kube-proxy, their mounts hang once the server's pod is replaced: ${firstFew(claimsOf(hanging))}`,
         fix,
@@ -152,12 +157,12 @@ export function nfsThroughServices(facts: Facts): Finding[] {
     )
   if (doubtful.length > 0)
     found.push(
-      check.warns(
+      nfsKept.warns(
         `NFS and SMB can hang on some kernels when Cilium replaces kube-proxy and the server is a Service (cilium#21541). It is not known whether ${open.join(', or whether ')}. Volumes: ${firstFew(claimsOf(doubtful))}`,
         fix,
       ),
     )
-  return orFine(found, check, 'none has a Service as its server, or the kernels have the fix for cilium#21541')
+  return orFine(found, nfsKept, 'none has a Service as its server, or the kernels have the fix for cilium#21541')
 }
 
 /** Why a restart of the pods makes this volume fail, if that is known. */
@@ -166,8 +171,9 @@ function whyFails(facts: Facts, volume: Volume, hasCephPods: boolean): string | 
   return isServedByPod(facts, volume) ? `the server ${volume.server} is a pod that restarts` : servedByPods[volume.kind]
 }
 
+const volumesKept = about('volumes', 'volumes keep working while pods restart')
+
 export function volumesSafe(facts: Facts): Finding[] {
-  const check = about('volumes', 'volumes keep working while pods restart')
   const volumes = volumesOf(facts)
   const hasCephPods = facts.kube.pods.some(({ name, hostNetwork }) => !hostNetwork && /(^|-)ceph-(mon|osd)-/.test(name))
   const scaleDown = 'take a backup, and scale the workloads that use these volumes to 0 before the move'
@@ -175,7 +181,7 @@ export function volumesSafe(facts: Facts): Finding[] {
   const failing = [...byCause].flatMap(([why, those]) =>
     why === undefined
       ? []
-      : check.harms(
+      : volumesKept.harms(
           namesOf('volume-fails', claimsOf(those)),
           `${why}. Volumes: ${firstFew(claimsOf(those))}`,
           `${scaleDown}${those[0]?.kind === longhorn ? untilDetached : ''}. migrate can't see whether a volume is in use, so then accept its name`,
@@ -184,20 +190,47 @@ export function volumesSafe(facts: Facts): Finding[] {
   const doubtful = [...Map.groupBy(byCause.get(undefined) ?? [], ({ kind }) => kind)].flatMap(([kind, those]) => {
     const claims = firstFew(claimsOf(those))
     if (isCeph(kind))
-      return check.warns(
+      return volumesKept.warns(
         `Ceph: no pod that restarts is named like a monitor or an OSD, and it is not known where these run. If they are pods of this cluster, its volumes can fail while they restart. Volumes: ${claims}`,
         scaleDown,
       )
     return isNfs(kind) || servedElsewhere.has(kind)
       ? []
-      : check.unsure(
+      : volumesKept.unsure(
           `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve that storage, its volumes can fail while these pods restart: ${claims}`,
           'find out whether pods serve that storage. If pods serve that storage, scale the workloads that use these volumes to 0 before the move',
         )
   })
   return orFine(
-    [...volumesUnread(check, facts), ...failing, ...doubtful],
-    check,
+    [...volumesUnread(volumesKept, facts), ...failing, ...doubtful],
+    volumesKept,
     volumes.length === 0 ? 'no PersistentVolumes' : `${volumes.length} volumes, none known to be served by pods`,
   )
+}
+
+export const volumesKeepWorking: Rule = {
+  checks: [volumesKept, nfsKept],
+  accepts: {
+    'volume-fails:NAMESPACE/CLAIM':
+      "the pods that serve this volume restart, so it fails if it is in use. A volume in a pod's own spec is named `NAMESPACE/WORKLOAD/VOLUME`",
+    'volume-hangs:NAMESPACE/CLAIM': "without kube-proxy, that NFS or SMB mount hangs once its server's pod is replaced",
+    'not-read:KIND': 'the API did not list the volumes, so the run may harm one unseen',
+  },
+  about: ['restarts-pods'],
+  step: 'pods-can-move',
+  ...asBeforeMove(['kube', 'obstacles', 'host'], (now, run) => [
+    ...volumesSafe(now),
+    ...(isMove(run) && run.inventory.cilium.kubeProxyReplacement ? nfsThroughServices(now) : []),
+  ]),
+  reason:
+    'Longhorn, OpenEBS, Rook and some NFS servers are pods, whose restart cuts their volumes off. Where Cilium replaces kube-proxy, older kernels also keep a mount at a pod that is gone.',
+  remedy: 'Take a backup, and scale the workloads that use these volumes to 0. For NFS, update the kernels.',
+  restsOn: { report: 'cilium#21541', own: 'the step pods' },
+  examples: [
+    {
+      in: 'restarts',
+      fires: { 'obstacles.volumes+': { name: 'pv', claim: 'web/data', kind: longhorn, accessModes: [] } },
+      remedy: 'undo',
+    },
+  ],
 }

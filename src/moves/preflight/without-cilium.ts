@@ -5,6 +5,7 @@ import { flannelPortClosed, rulesOutliveCilium } from '../../cluster/firewall/ch
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
+import { changesWithout, ruleName } from '../../cluster/policies/cilium-rules.ts'
 import { comparePolicies, type PolicyDifference } from '../../cluster/policies/compare.ts'
 import { isAlive } from '../../cluster/policies/ends.ts'
 import { ciliumOf } from '../../cluster/policies/enforcers.ts'
@@ -13,6 +14,7 @@ import { isOn } from '../../cluster/values/paths.ts'
 import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, FamilyName } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import { featuresLost } from '../stages/installed-values.ts'
 
@@ -21,15 +23,13 @@ const check = about('without-cilium', 'nothing of yours ends with Cilium')
 function ownPoliciesEnd({ kube }: Facts): Finding[] {
   const { policies, rules = [] } = kube.cilium
   if (policies === undefined) return [check.unsure("the saved facts lack Cilium's own policies", readAgain)]
-  const names = [...new Set(rules.map(({ namespace, name }) => (namespace === null ? name : `${namespace}/${name}`)))]
-  if (names.length === 0) return []
-  return [
+  return [...new Set(rules.map(ruleName))].map((name) =>
     check.harms(
-      namesOf('cilium-policy-ends', names),
-      `Cilium's own policies stay as objects, but nothing will enforce them: ${firstFew(names)}`,
+      namesOf('cilium-policy-ends', [name]),
+      `Cilium's policy ${name} stays as an object, but nothing will enforce it: ${changesWithout(kube, name)}`,
       'write a NetworkPolicy for each one that you need, and then delete it',
     ),
-  ]
+  )
 }
 
 /** Each pod gets an address of its node's range, unless it has one. */
@@ -127,7 +127,17 @@ export const functionsEnd = (facts: Facts): Finding[] => [
   ...featuresEnd(facts),
 ]
 
-export const withoutCiliumReads: readonly FamilyName[] = ['kube', 'k3s', 'network', 'netfilter', 'balancers']
+export const withoutCiliumReads: readonly FamilyName[] = [
+  'kube',
+  'installation',
+  'balancers',
+  'unit',
+  'k3s',
+  'host',
+  'network',
+  'netfilter',
+  'firewall',
+]
 
 export const nothingEndsWithCilium = (facts: Facts): Finding[] =>
   facts.kube.cilium.chart === null && facts.kube.cilium.config === null
@@ -144,3 +154,26 @@ export const nothingEndsWithCilium = (facts: Facts): Finding[] =>
         check,
         'no policy, address or encryption depends on it',
       )
+
+export const nothingNeedsCilium: Rule = {
+  checks: [check],
+  accepts: {
+    'cilium-policy-ends:NAMESPACE/NAME':
+      "nothing enforces this policy of Cilium's own kinds. A clusterwide policy has no namespace",
+    'policy-opens:NAMESPACE/NAME': 'that NetworkPolicy allows more on flannel',
+    'policy-closes:NAMESPACE/NAME': 'that NetworkPolicy allows less on flannel',
+    'address-ends:NAMESPACE/SERVICE': 'that Service loses an address that Cilium announces',
+    'encryption-ends': "Cilium's encryption ends",
+    'value-dropped:KEY': 'this feature of Cilium ends',
+    'firewall-rule:RULE': "this rule of a host's firewall stops working, or begins to drop pods' packets",
+  },
+  about: ['removes-cilium'],
+  step: 'cilium-removable',
+  reads: withoutCiliumReads,
+  find: nothingEndsWithCilium,
+  reason:
+    'A runbook that replaces Cilium by flannel has no former state to restore. So all ends that only Cilium does.',
+  remedy: 'Replace each such policy, address or feature first.',
+  restsOn: { source: 'kube-router v2.12.1, pkg/controllers/netpol/policy.go' },
+  examples: [{ in: 'to-flannel', fires: { 'kube.cilium.config.enable-wireguard': 'true' }, remedy: 'undo' }],
+}

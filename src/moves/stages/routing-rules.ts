@@ -16,12 +16,10 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, type Check, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
-import { formerFlowsKept } from '../flows/checks.ts'
 import { localNodePortsLost } from '../preflight/local-addresses.ts'
 import { nodesAcceptRoutedPods } from '../preflight/pods-accepted.ts'
 import { runAtEnd, runAtStart, yourValues } from './as-run.ts'
 import { routesDirectly, servesServices } from './stage.ts'
-import { valueSets } from './value-sets.ts'
 
 const segmentCheck = about('one-segment', 'all nodes are in the same network segment')
 
@@ -200,8 +198,7 @@ export const installedValuesFit: Rule = {
     const values = valuesAtEnd(run)
     const dangers = [...alwaysDangerous, ...(isNative(values) ? [] : dangerousWithTunnel)]
     const fix = (path: string) => `remove ${path} from the release's values first. This restarts the agents too`
-    const flows = run.effects.has('repairs-routing') ? [] : formerFlowsKept(run, valueSets(run))
-    return [...orFine(dangersIn(values, dangers, here, fix), here, 'no conflict found'), ...flows]
+    return orFine(dangersIn(values, dangers, here, fix), here, 'no conflict found')
   },
   reason: 'A runbook that makes one change keeps the other values, and every agent restarts with them.',
   remedy: "Remove that value from Cilium's release first.",

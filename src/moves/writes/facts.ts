@@ -5,7 +5,7 @@ import { tolerating } from '../../access/kube/errors.ts'
 import { helmChartObject } from '../../changes/release/installers.ts'
 import { admittedLabel } from '../../cluster/cilium/labels.ts'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
-import { itemsLeft, suspendingPatch } from '../../cluster/pods/suspended.ts'
+import { itemsLeft, suspendingPatch, withoutDeadlines } from '../../cluster/pods/suspended.ts'
 import { correctionWrite, policiesCorrected } from '../../cluster/policies/corrected.ts'
 import { CLUSTER } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -71,7 +71,9 @@ function writesOf(facts: Facts, inventory: Inventory, joiner: KubeObject | null)
     decision: isInPlace ? decisionObjects('flannel').map(create) : [],
     cordon: onNodes({ spec: { unschedulable: true } }),
     policy: corrected?.corrections.map(correctionWrite) ?? [],
-    suspend: itemsLeft(kube, true).map((one) => patch(one, one, suspendingPatch('true'))),
+    suspend: itemsLeft(isMove && !isInPlace ? kube : withoutDeadlines(kube), true).map((one) =>
+      patch(one, one, suspendingPatch('true')),
+    ),
     taint: isInPlace && joiner ? [patch(nodeKind, joiner.metadata, taintPatch(joiner, true))] : [],
     service: kube.nodes
       .flatMap(({ name }) => servicesAtRisk(kube, name))

@@ -1,40 +1,13 @@
 /** What becomes of the owner's CiliumNetworkPolicies when the pods return to flannel. */
-import type { CiliumRule } from '../../access/kube/cilium-policy.ts'
-import { hasEnded } from '../../cluster/pods/readiness.ts'
-import { flowNameOf } from '../../cluster/pods/workload.ts'
-import { ruleName, selects } from '../../cluster/policies/cilium-rules.ts'
-import { policiesOf } from '../../cluster/policies/verdict.ts'
+import { changesWithout } from '../../cluster/policies/cilium-rules.ts'
 import { CLUSTER } from '../../engine/model.ts'
-import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { backUpObject } from '../../model/steps/backups.ts'
-import { about, type Check, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { about, type Check, namesOf } from '../../model/steps/finding.ts'
 import type { World } from '../../model/steps/world.ts'
 import { policiesBeforeMove } from './move-start.ts'
 
 export const needsCilium: Check = about('cilium-policies', 'no policy needs Cilium')
-
-const ways = { Ingress: 'to', Egress: 'from' } as const
-
-/** A pod that a NetworkPolicy isolates too keeps only what that one allows. Any other pod is no longer isolated. */
-function changesWithout({ kube }: Facts, rules: readonly CiliumRule[]): string[] {
-  const changes = kube.pods
-    .filter((pod) => !hasEnded(pod))
-    .flatMap((pod) =>
-      rules.flatMap((rule) =>
-        rule.directions
-          .filter((direction) => selects(kube, rule, { kind: 'pod', pod }, direction))
-          .map((direction) => {
-            const isIsolated = policiesOf(kube.policies, pod, direction).length > 0
-            const what = rule.denies.includes(direction) ? 'what it denies opens' : 'what only it allows closes'
-            return { what: `${isIsolated ? what : 'all traffic opens'} ${ways[direction]}`, who: flowNameOf(pod) }
-          }),
-      ),
-    )
-  return [...Map.groupBy(changes, ({ what }) => what)].map(
-    ([what, own]) => `${what} ${firstFew([...new Set(own.map(({ who }) => who))])}`,
-  )
-}
 
 export const ciliumPoliciesEnd: Rule = {
   checks: [needsCilium],
@@ -50,10 +23,9 @@ export const ciliumPoliciesEnd: Rule = {
     return (now.installation?.policies ?? [])
       .filter((name) => !before.has(name))
       .map((name) => {
-        const changes = changesWithout(now, now.kube.cilium.rules?.filter((one) => ruleName(one) === name) ?? [])
         return here.harms(
           namesOf('cilium-policy-ends', [name]),
-          `on flannel, nothing enforces Cilium's policy ${name}: ${changes.join('; ') || 'it selects no pod now'}. The rollback saves it in the run's folder, under backups/cluster/objects`,
+          `on flannel, nothing enforces Cilium's policy ${name}: ${changesWithout(now.kube, name)}. The rollback saves it in the run's folder, under backups/cluster/objects`,
           'write a NetworkPolicy for it, and then delete it',
         )
       })

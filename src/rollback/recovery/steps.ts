@@ -10,6 +10,7 @@ import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { awaiting } from '../../engine/patience.ts'
+import { atStart, judge } from '../../model/rules/judge.ts'
 import {
   includeUnreachable,
   nodesFor,
@@ -20,9 +21,9 @@ import {
 import { about } from '../../model/steps/finding.ts'
 import { minutes, onCluster, onNodes, preflightGate } from '../../model/steps/step.ts'
 import { sandboxesElsewhere } from '../../moves/pod-restart/to-flannel.ts'
-import { podsStartAgain } from '../../moves/preflight/pod-checks.ts'
-import { volumesSafe } from '../../moves/preflight/volume-checks.ts'
-import { nothingEndsWithCilium, withoutCiliumReads } from '../../moves/preflight/without-cilium.ts'
+import { podsCanRestart } from '../../moves/preflight/pod-checks.ts'
+import { volumesKeepWorking } from '../../moves/preflight/volume-checks.ts'
+import { nothingNeedsCilium, withoutCiliumReads } from '../../moves/preflight/without-cilium.ts'
 import { trafficGate } from '../../traffic/waiting.ts'
 import { ciliumAgentsRemoved, ciliumReleaseDeleted, ciliumsAddon } from './forced-removal.ts'
 
@@ -82,7 +83,7 @@ export const recoverySteps = {
     timeoutMs: minutes(15),
   },
 
-  'nothing-ends': () => ({
+  'nothing-ends': (context) => ({
     kind: 'gate',
     title: 'Nothing of yours ends with Cilium, or when the pods restart',
     why: "The next steps remove Cilium's programs from the nodes, and recreate the pods that were on Cilium.",
@@ -94,11 +95,11 @@ export const recoverySteps = {
       )
       const pods = facts.kube.pods.filter((pod) => moving.has(namespacedName(pod)))
       const ofPods = { ...facts, kube: { ...facts.kube, pods } }
+      const run = { ...atStart(context, ['removes-cilium', 'restarts-pods']), isIncident: true }
       return [
-        ...(isMigrated(facts) ? nothingEndsWithCilium(facts) : []),
+        ...judge(isMigrated(facts) ? [nothingNeedsCilium] : [], facts, run),
         ...manifestKeptAway(facts, 'remove', noted?.slice(ciliumsAddon.length)),
-        ...podsStartAgain(ofPods),
-        ...(pods.length > 0 ? volumesSafe(ofPods) : []),
+        ...judge(pods.length > 0 ? [podsCanRestart, volumesKeepWorking] : [], ofPods, run),
       ]
     },
     timeoutMs: minutes(1),

@@ -1,12 +1,11 @@
 /** The paths that answered in the baseline. A run expects them, as `verify` does, so pre-flight tries them. Pure. */
+
 import { z } from 'zod'
 import type { Facts } from '../../model/facts/facts.ts'
-import type { StepTable } from '../../model/steps/declare.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
-import { preflightGate } from '../../model/steps/step.ts'
 import { isBroken, judge } from './judge.ts'
 import { pathLines } from './path-text.ts'
-import { orAccept } from './wording.ts'
 
 export const sinceBaselineSchema = z.object({
   /** The keys of those that nobody has closed on purpose since. */
@@ -34,23 +33,31 @@ export function sinceBaseline(baseline: Facts, now: Facts): NonNullable<Facts['b
   }
 }
 
-const check = about('baseline-holds', 'the paths that worked in the baseline still work')
-
-export const baselineSteps = {
-  'baseline-holds': {
-    ...preflightGate({
-      title: 'The paths that worked in the baseline still work',
-      why: 'The run would take a path that is broken already for its own fault.',
-      reads: ['kube', 'sandboxes', 'baseline'],
-      check: ({ baseline: { answered, lost } = { answered: [], lost: [] } }) => [
-        lost.length === 0
-          ? check.fine(`${answered.length} paths`)
-          : check.blocks(
-              `these paths worked in the baseline, and are broken before the run: ${firstFew([...new Set(lost.map(({ text }) => text))])}`,
-              `repair them. If the cluster is right as it is, record it again: migrate baseline. ${orAccept(lost)}`,
-            ),
-      ],
-    }),
-    when: ({ baseline }: Facts) => baseline !== undefined,
-  },
-} satisfies StepTable
+export const baselineHolds: Rule = {
+  checks: [about('baseline-holds', 'the paths that worked in the baseline still work')],
+  about: ['switches-pods', 'applies-your-values', 'ends-kube-proxy', 'moves-addresses'],
+  step: 'baseline-holds',
+  reads: ['kube', 'sandboxes', 'baseline'],
+  when: ({ facts }) => facts.baseline !== undefined,
+  onlyAtStart: true,
+  find: ({ baseline: { answered, lost } = { answered: [], lost: [] } }, _run, here) =>
+    lost.length === 0
+      ? here.fine(`${answered.length} paths`)
+      : here.harms(
+          lost.map(({ name }) => name),
+          `these paths worked in the baseline, and are broken before the run: ${firstFew([...new Set(lost.map(({ text }) => text))])}`,
+          'repair them. If the cluster is right as it is, record it again: migrate baseline',
+        ),
+  reason:
+    "The run expects every path of the baseline to work. It would take one that is broken already for its own fault. A path's name accepts its loss.",
+  remedy: 'Repair the path, or run `migrate baseline` again.',
+  restsOn: { own: 'the check of the traffic' },
+  examples: [
+    {
+      fires: {
+        baseline: { answered: [], lost: [{ name: 'outside -> web/shop:8081/tcp', text: 'outside -> web/shop' }] },
+      },
+      remedy: { 'baseline.lost': [] },
+    },
+  ],
+}

@@ -133,7 +133,14 @@ function findingOf({ what, names, cause, paths: all }: Group, now: Facts): Findi
     case 'all':
       return [nodeCarries.blocks(`The pods of several nodes are cut off. ${lost}`, agentLog)]
     default:
-      if (name === 'new-pod') return [check.blocks(pathsText(paths), look)]
+      if (name === 'new-pod')
+        return [
+          check.harms(
+            paths.map((one) => one.name),
+            pathsText(paths),
+            look,
+          ),
+        ]
       return says(name === 'egress' ? 'Pods no longer reach these machines, although the nodes do. ' : '')
   }
 }

@@ -9,12 +9,12 @@ import { valuesSafe } from '../../../src/cluster/values/value-checks.ts'
 import { unmanagedPods } from '../../../src/evidence/diagnosis/unmanaged-pods.ts'
 import { parseMove, withPodCidr } from '../../../src/inventory/move.ts'
 import { parseInventory } from '../../../src/inventory/parse.ts'
-import { podsCanRestart, podsKeepRunning } from '../../../src/moves/preflight/move-checks.ts'
 import { foreignRules } from '../../../src/moves/preflight/netfilter-checks.ts'
 import { firewallOpen } from '../../../src/moves/preflight/network-checks.ts'
 import { oldRangeUnused } from '../../../src/moves/preflight/old-range.ts'
 import { nodesAcceptPods } from '../../../src/moves/preflight/pods-accepted.ts'
 import { addFile, keepInventory, keptFacts, trialFacts, veth } from '../../support/kept-facts.ts'
+import { judgedIn, moveInPlace } from '../../support/rules.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 const problems = (findings) => findings.filter(({ level }) => level !== 'fine')
@@ -152,8 +152,8 @@ describe('pre-flight with keep', () => {
     const facts = someFacts()
     Object.assign(facts.kube.pods[0], { restartPolicy: 'Never', graceSeconds: 300 })
     facts.obstacles.volumes = [{ name: 'pv', claim: 'shop/data', kind: 'driver.longhorn.io' }]
-    expect(problems(podsCanRestart(facts, someInventory))).toHaveLength(3)
-    expect(problems(podsKeepRunning(facts, keepInventory))).toEqual([])
+    expect(problems(judgedIn('pods-can-move', ['restarts-pods'], facts))).toHaveLength(3)
+    expect(problems(judgedIn('pods-can-move', moveInPlace, facts, { inventory: keepInventory }))).toEqual([])
   })
 
   test("rules for the pod range hold on, and rules for flannel's interfaces do not", () => {

@@ -19,7 +19,7 @@ eachIsTold([
     'blocks',
     /room for 2 nodes \(each needs a \/23\), and the cluster has 4/,
   ],
-  ["the tunnel port is flannel's", cilium({ tunnelPort: 8472 }), 'blocks', /flannel uses this port.*stay down/],
+  ["the tunnel port is flannel's", cilium({ tunnelPort: 8472 }), 'blocks', /flannel uses UDP port 8472.*stay down/],
   [
     'another program uses the tunnel port',
     (facts, inventory) => {
@@ -27,7 +27,7 @@ eachIsTold([
       on('s2', (node) => node.network.udpPorts.push(4789))(facts)
     },
     'blocks',
-    /another program uses this port/,
+    /another program uses UDP port 8473/,
   ],
 ])
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { localServices } from '../../../src/moves/preflight/kube-proxy-checks.ts'
+import { localServices } from '../../../src/moves/preflight/local-addresses.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 test('blocks for Services whose external addresses pods will reach on some nodes only', () => {

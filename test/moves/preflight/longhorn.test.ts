@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { budgetsAllow, podsStartAgain, webhooksReachable } from '../../../src/moves/preflight/pod-checks.ts'
+import { webhookFindings } from '../../../src/moves/preflight/cilium-webhooks.ts'
+import { budgetsAllow, podsStartAgain } from '../../../src/moves/preflight/pod-checks.ts'
 import { volumesSafe } from '../../../src/moves/preflight/volume-checks.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
@@ -19,7 +20,8 @@ test('Longhorn gives one finding, with advice that can be followed', () => {
     resources: ['nodes'],
     service: { namespace, name: 'longhorn-admission-webhook' },
   })
-  const all = [budgetsAllow, podsStartAgain, webhooksReachable, volumesSafe].flatMap((one) => one(facts))
+  const webhooks = (one) => webhookFindings(one, true)
+  const all = [budgetsAllow, podsStartAgain, webhooks, volumesSafe].flatMap((one) => one(facts))
   expect(all.filter(({ level }) => level !== 'fine')).toMatchObject([
     { detail: expect.stringContaining('shop/data'), fix: expect.stringMatching(/scale .* to 0.*detached/) },
   ])

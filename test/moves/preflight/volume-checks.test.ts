@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest'
 import { pod, podFacts } from '../../../src/access/kube/objects.ts'
 import { serverOf } from '../../../src/access/kube/volume-source.ts'
-import { budgetsAllow, webhooksStayReachable } from '../../../src/moves/preflight/pod-checks.ts'
+import { webhookFindings } from '../../../src/moves/preflight/cilium-webhooks.ts'
+import { budgetsAllow } from '../../../src/moves/preflight/pod-checks.ts'
 import { nfsThroughServices, volumesSafe } from '../../../src/moves/preflight/volume-checks.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
@@ -82,7 +83,7 @@ test("volumes in a pod's own spec count as PersistentVolumes do", () => {
 test.each([
   ['PersistentVolume', volumesSafe],
   ['PodDisruptionBudget', budgetsAllow],
-  ['MutatingWebhookConfiguration', webhooksStayReachable],
+  ['MutatingWebhookConfiguration', (facts) => webhookFindings(facts, false)],
 ])('if no %s could be read, the run is blocked', (kind, check) => {
   const facts = someFacts()
   facts.obstacles.unread = { [kind]: 'forbidden' }

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { flowNameOf } from '../../../src/cluster/pods/workload.ts'
+import { withAccepted } from '../../../src/model/steps/finding.ts'
 import { flowsKept } from '../../../src/moves/flows/checks.ts'
 import { flowsSchema } from '../../../src/traffic/flows/facts.ts'
 import { continued, flowsOf } from '../../../src/traffic/flows/flows.ts'
@@ -92,9 +93,9 @@ describe('the plan', () => {
   function told(rows: string[], { facts = cluster(), values = null, cilium = {}, accept = [] } = {}) {
     const context = wanting(values, facts, cilium)
     const inventory = { ...context.inventory, accept }
-    return flowsKept({ facts, inventory }, recorded(rows, facts)).map(
-      ({ level, detail, fix }) => `${level}: ${detail}${fix ? ` FIX ${fix}` : ''}`,
-    )
+    return flowsKept({ facts, inventory }, recorded(rows, facts))
+      .map((one) => withAccepted(one, []))
+      .map(({ level, detail, fix }) => `${level}: ${detail}${fix ? ` FIX ${fix}` : ''}`)
   }
   const isFine = [expect.stringMatching(/^fine/)]
 
@@ -195,7 +196,9 @@ describe('the plan', () => {
     function whileOpen(facts, row: string) {
       const text = `clock 1000 2000 0\nrecord 400 1000 0 0\npod 10.42.1.5 shop/db-0 400 id ns\nflow ${row} 500 900\nopen\n`
       const flows = flowsOf([parseTable('s1', text, nowMs)], { kube: facts.kube, cronJobs: {} }, [], nowMs)
-      return flowsKept(wanting(null, facts), flowsSchema.parse(flows)).map(({ level, fix }) => `${level}: ${fix}`)
+      return flowsKept(wanting(null, facts), flowsSchema.parse(flows))
+        .map((one) => withAccepted(one, []))
+        .map(({ level, fix }) => `${level}: ${fix}`)
     }
     const admitting = (...from: object[]) => cluster([{ ingress: [{ from }] }])
     const app = (name: string) => ({ podSelector: { matchLabels: { app: name } } })
