@@ -109,7 +109,7 @@ test('a rollback from before any change restores the former mode, also if it is 
   }
 })
 
-test('an agent whose guard fires during the change stays stopped until a resume starts it', async () => {
+test('if a guard fires during the change, the stage is undone on every node', async () => {
   const { simulation, base } = await toNative(await moved())
   const node = simulation.state.nodes.s2
   if (!node) throw new Error('fixture')
@@ -118,8 +118,7 @@ test('an agent whose guard fires during the change stays stopped until a resume 
   expect(ended).toMatchObject({ error: expect.stringContaining('s2') })
   expect(node.cutOffs[0]?.toMs).not.toBeNull()
   await simulation.idle(60_000)
-  await played({ simulation, base })
-  expect(routesOf(simulation)).toEqual(Array.from({ length: 4 }, () => ({ native: 3, tunnel: false })))
+  expect(routesOf(simulation)).toEqual(Array.from({ length: 4 }, () => ({ native: 0, tunnel: true })))
 })
 
 test('the revert repairs a cluster with nodes of both modes, and restores the ConfigMap of the release', async () => {

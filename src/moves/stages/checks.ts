@@ -5,13 +5,13 @@ import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { firewallKept, firewallKeptAfterMove } from '../../cluster/firewall/checks.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
-import { devicesFit } from '../../cluster/values/device-checks.ts'
+import { devicesFit, onAllAddresses, vlansReachable } from '../../cluster/values/device-checks.ts'
 import { hasMove, isNative, ownValues, valuesAtEnd } from '../../cluster/values/ends.ts'
 import { encryptionCheck, encryptionKept } from '../../cluster/values/like-flannel.ts'
 import { nodesSparedAtEnd } from '../../cluster/values/node-addresses.ts'
 import { isOn, isSameValue, type Values } from '../../cluster/values/paths.ts'
-import { policiesStayOn } from '../../cluster/values/policies-off.ts'
-import { trafficNotCut } from '../../cluster/values/traffic-cut.ts'
+import { policiesStayOn, stayOn } from '../../cluster/values/policies-off.ts'
+import { cutsNothing, trafficNotCut } from '../../cluster/values/traffic-cut.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { alwaysDangerous, dangersIn, valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
@@ -160,7 +160,11 @@ export const stagesKeepEncryption: Rule = {
 }
 
 export const stagesKeepPolicies: Rule = {
-  checks: [about('stages-policies', 'the stages neither switch policies off nor drop what passes today')],
+  checks: [
+    about('stages-policies', 'the stages neither switch policies off nor drop what passes today'),
+    stayOn,
+    cutsNothing,
+  ],
   accepts: {
     'policies-off': 'your Helm values turn NetworkPolicies off, as `policyAuditMode: true` does',
     'default-deny': 'a stage sets `policyEnforcementMode: always`, so pods lose all traffic that no policy allows',
@@ -206,7 +210,7 @@ export const stagesKeepFirewalls: Rule = {
 }
 
 export const stagesKeepDevices: Rule = {
-  checks: [about('stages-devices', "the nodes' interfaces stay in use in every stage")],
+  checks: [about('stages-devices', "the nodes' interfaces stay in use in every stage"), vlansReachable, onAllAddresses],
   accepts: {
     'node-ports:NODE/INTERFACE':
       'without kube-proxy, NodePorts, host ports or the addresses of Services no longer answer on some or all addresses of this interface',

@@ -4,29 +4,37 @@ import { leasesStayRenewed } from '../../changes/load-balancer/leases.ts'
 import { addressesToMove } from '../../changes/load-balancer/origin.ts'
 import { releaseOf } from '../../changes/release/release-change.ts'
 import { nodePortsSame } from '../../cluster/policies/node-ports.ts'
+import { sameClients } from '../../cluster/policies/outside-clients.ts'
 import { hasMove } from '../../cluster/values/ends.ts'
-import { ciliumNodePorts } from '../../cluster/values/node-ports.ts'
+import { ciliumNodePorts, portsLeft } from '../../cluster/values/node-ports.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { distributionOutlivesKubeProxy } from '../../cluster/values/topology.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, newSince, orFine } from '../../model/steps/finding.ts'
-import { hostPorts } from '../preflight/host-ports.ts'
+import { hostPorts, hostPortsKept } from '../preflight/host-ports.ts'
 import {
   affinityCheck,
   firewalldCheck,
   firewalldLetsCiliumServe,
   stickyServices,
 } from '../preflight/kube-proxy-checks.ts'
-import { limitsThatBegin, limitsWithoutKubeProxy } from '../preflight/kube-proxy-limits.ts'
-import { serviceLbBypassed } from '../preflight/local-addresses.ts'
-import { nfsThroughServices } from '../preflight/volume-checks.ts'
+import { limitsThatBegin, limitsWithoutKubeProxy, noLimit, noUser } from '../preflight/kube-proxy-limits.ts'
+import { reachedDirectly, serviceLbBypassed } from '../preflight/local-addresses.ts'
+import { nfsKept, nfsThroughServices } from '../preflight/volume-checks.ts'
 import { runAtEnd, runSoFar } from './as-run.ts'
 import { hangsConnections } from './settings.ts'
 import { servesServices } from './stage.ts'
 import { stagesOf } from './stages.ts'
 
 export const stagesKeepServices: Rule = {
-  checks: [about('stages-services', 'Cilium serves all that is served today')],
+  checks: [
+    about('stages-services', 'Cilium serves all that is served today'),
+    noLimit,
+    noUser,
+    portsLeft,
+    reachedDirectly,
+    hostPortsKept,
+  ],
   accepts: {
     'ceph-refused:NODE':
       "without kube-proxy, Ceph refuses Rook's monitors on that node, whose kernel is older than Linux 5.8",
@@ -107,7 +115,7 @@ export const connectionsKept: Rule = {
 }
 
 export const clientsTolerateChange: Rule = {
-  checks: [affinityCheck, firewalldCheck],
+  checks: [affinityCheck, firewalldCheck, nfsKept, sameClients],
   accepts: {
     'volume-hangs:NAMESPACE/CLAIM':
       "that volume's NFS or SMB mount hangs once its server's pod is replaced, because a kernel lacks the fix for cilium#21541",
