@@ -48,7 +48,7 @@ test('a node that would give new pods no network commits nothing', async () => {
   const accept = ['new-pod -> sandbox/cni']
   expect(site.thrown.findings).toMatchObject([{ accept, fix: expect.stringContaining(`"${accept}"`) }])
   const [run] = site.runs
-  run.of = { ...run.of, inventory: { ...run.of.inventory, accept } }
+  run.of = { ...run.of, inventory: { ...run.of.inventory, accept: [...run.of.inventory.accept, ...accept] } }
   expect(await site.type('resume --until commit')).toBeNull()
 })
 

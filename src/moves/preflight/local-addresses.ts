@@ -245,14 +245,6 @@ export const localServicesReached: Rule = {
   remedy: "Let pods use the Service's own name, or run a pod of it on every node.",
   restsOn: { report: 'cilium#47204' },
   examples: [
-    {
-      fires: { 'kube.services.2.localOnly': true },
-      remedy: {
-        'kube.pods.9.labels': {
-          'app.kubernetes.io/instance': 'traefik-kube-system',
-          'app.kubernetes.io/name': 'traefik',
-        },
-      },
-    },
+    { fires: { 'kube.services.5.localOnly': true, 'kube.pods.13.node': 's1' }, remedy: { 'kube.pods.13.node': 'a1' } },
   ],
 }
