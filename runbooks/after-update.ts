@@ -6,8 +6,6 @@ import { defineRunbook, phase, type RunbookContext } from '../src/library/author
 import { builtin, isDone } from '../src/library/steps.ts'
 import { evidenceBefore, safety, verification } from './shared.ts'
 
-const goal = 'services'
-
 const repairing = [builtin['pods-mended'](), builtin['nodes-reachable'](), builtin['policies-protected']()]
 const cleaning = [
   builtin['kube-router-rules'](),
@@ -26,11 +24,7 @@ export const afterUpdate = defineRunbook({
   description: 'Repair what an earlier release of migrate left wrong in a moved cluster',
   startsFrom: ['cilium'],
   phases: (context) => [
-    phase('checks', 'Checks', [
-      builtin['inventory-complete']({ goal }),
-      builtin['cluster-whole']({ goal }),
-      hasLeftovers(context) ? [builtin['rule-sets']({ goal: 'purge' }), builtin['pods-carried']()] : [],
-    ]),
+    phase('checks', 'Checks', [hasLeftovers(context) ? builtin['pods-carried']() : []]),
     evidenceBefore,
     safety,
     phase('mend', 'Repair', [repairing, hasLeftovers(context) ? cleaning : []]),

@@ -13,7 +13,6 @@ import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, isDone, unsettled } from '../src/library/steps.ts'
 import { datastoreBackup, startWithFlannel, stopForFlannel } from './shared.ts'
 
-const goal = 'recovery'
 const everyNode = { includeUnreachable: true }
 
 export const ciliumCrashloopRecovery = defineRunbook({
@@ -23,15 +22,16 @@ export const ciliumCrashloopRecovery = defineRunbook({
   phases(context) {
     const flannelRuns = isDone(context, [builtin.flags({ flannel: 'on' })])
     return [
-      phase('checks', 'Checks', [builtin['lifeboat-answers']()]),
+      phase('checks', 'Checks', [builtin['lifeboat-answers'](), builtin['database-confirmed']()]),
       phase('agents', 'Remove the agents', [builtin['cilium-agents']()]),
       phase('nodes', 'Wait for the nodes', [
         builtin['nodes-back'](),
         builtin['control-plane-back'](),
-        builtin['inventory-complete']({ goal }),
-        builtin['k3s-as-expected']({ goal }),
+        builtin['inventory-complete'](),
+        builtin['k3s-as-expected'](),
         builtin['restart-harmless'](),
-        builtin['rule-sets']({ goal }),
+        builtin['rule-sets'](),
+        builtin['hosts-fit'](),
         builtin['nothing-ends'](),
       ]),
       phase('safety', 'Safety', [builtin.backup(everyNode), datastoreBackup]),

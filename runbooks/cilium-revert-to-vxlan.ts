@@ -11,19 +11,11 @@ import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, isRouted } from '../src/library/steps.ts'
 import { changeRouting, checkRouting, evidenceBefore, quiet, safety, verification } from './shared.ts'
 
-const goal = 'routing'
-
 export const ciliumRevertToVxlan = defineRunbook({
   name: 'cilium-revert-to-vxlan',
   description: 'Emergency: bring nodes with mixed routing, or a patched ConfigMap, back to a VXLAN tunnel, all at once',
   startsFrom: ['cilium', 'both'],
   phases: () => [
-    phase('checks', 'Checks', [
-      builtin['inventory-complete']({ goal }),
-      builtin['control-plane-whole']({ goal }),
-      builtin['flags-known'](),
-      builtin['nobody-interferes']({ goal }),
-    ]),
     evidenceBefore,
     safety,
     quiet,

@@ -9,8 +9,6 @@ import { defineRunbook, phase, type RunbookContext, type Step } from '../src/lib
 import { builtin, isDone, standingOf } from '../src/library/steps.ts'
 import { evidenceBefore, safety, startWithFlannel, stopForFlannel, verification } from './shared.ts'
 
-const goal = 'flannel'
-
 /** If the rollback of a finished move fails, it leaves the cluster in the state `commit`. */
 const ifInCommit = ({ facts }: RunbookContext, step: Step): Step => (standingOf(facts).state === 'commit' ? step : [])
 const restOfMove = [
@@ -25,13 +23,6 @@ export const ciliumToFlannel = defineRunbook({
   description: 'Move the whole cluster from Cilium to flannel and kube-router, also if migrate did not install Cilium',
   startsFrom: ['flannel', 'commit', 'restarting', 'cilium', 'both', 'neither'],
   phases: (context) => [
-    phase('checks', 'Checks', [
-      builtin['inventory-complete']({ goal }),
-      builtin['control-plane-whole']({ goal }),
-      builtin['k3s-as-expected']({ goal }),
-      builtin['rule-sets']({ goal }),
-      builtin['nobody-interferes']({ goal }),
-    ]),
     evidenceBefore,
     safety,
     phase('quiet', 'Quiet', [builtin.quiet(), builtin['start-held']()]),

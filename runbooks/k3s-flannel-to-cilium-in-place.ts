@@ -10,11 +10,7 @@
  */
 import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, onRollback } from '../src/library/steps.ts'
-import { evidenceBefore, isMoved, moveChecks, moved, safety, verification } from './shared.ts'
-
-export const inPlaceChecks = [
-  moveChecks({ besideFlannel: true }), // check K3s, the hosts, the firewalls and the policies, as every move does
-]
+import { evidenceBefore, isMoved, moved, safety, verification } from './shared.ts'
 
 export const inPlace = [
   // Cilium starts beside flannel. All traffic still uses flannel.
@@ -91,7 +87,6 @@ export const flannelToCiliumInPlace = defineRunbook({
   description: 'Move running pods from flannel and kube-router to Cilium, with their addresses and connections',
   startsFrom: ['flannel'],
   phases: () => [
-    phase('checks', 'Checks', inPlaceChecks),
     evidenceBefore, // record which connections work, to compare with later
     safety, // back up the nodes' files, their firewall rules and the datastore, and start probing between pods
     ...inPlace, // the move itself: the phases above

@@ -7,7 +7,7 @@
  */
 import { defineRunbook, phase, z } from '../src/library/authoring.ts'
 import { builtin, onRollback, waves } from '../src/library/steps.ts'
-import { evidenceBefore, isMoved, moveChecks, quietBeforeMove, safety, validateMove } from './shared.ts'
+import { evidenceBefore, isMoved, quietBeforeMove, safety, validateMove } from './shared.ts'
 
 const choose = `NetworkPolicies can't be enforced as usual while pods are on two networks. Choose one:
   --policies open    no policy is enforced from the step kube-router-rules to policies-on: every pod can reach every other
@@ -26,7 +26,6 @@ export const flannelToCiliumLive = defineRunbook({
       ),
   }),
   phases: ({ inventory, options: { policies } }) => [
-    phase('checks', 'Checks', [moveChecks({ besideFlannel: true }), builtin['cni-dirs']()]),
     evidenceBefore,
     safety,
     quietBeforeMove,

@@ -8,7 +8,7 @@
  */
 import { defineRunbook, phase, z } from '../src/library/authoring.ts'
 import { builtin, onRollback } from '../src/library/steps.ts'
-import { evidenceBefore, isMoved, moveChecks, quietBeforeMove, safety, validateMove } from './shared.ts'
+import { evidenceBefore, isMoved, quietBeforeMove, safety, validateMove } from './shared.ts'
 
 const policiesOn = phase('policies', 'Policies on', [
   builtin['policies-audited'](),
@@ -103,7 +103,6 @@ export const flannelToCilium = defineRunbook({
       ),
   }),
   phases: ({ options: { order } }) => [
-    phase('checks', 'Checks', moveChecks({ besideFlannel: order === 'staged' })),
     evidenceBefore,
     safety,
     ...(order === 'staged' ? staged : flannelFirst),

@@ -5,20 +5,11 @@ import { formerServices, isBegunWithoutStage } from './earlier-releases.ts'
 import { evidenceBefore, quietBeforeRestart, safety, verification } from './shared.ts'
 import { stagePhase } from './stages.ts'
 
-const goal = 'services'
-
 export const kubeProxyReplacement = defineRunbook({
   name: 'kube-proxy-replacement',
   description: 'Let Cilium serve Services, and switch kube-proxy off',
   startsFrom: ['cilium', 'both'],
   phases: (context) => [
-    phase('checks', 'Checks', [
-      builtin['inventory-complete']({ goal }),
-      builtin['cluster-whole']({ goal }),
-      builtin['k3s-as-expected']({ goal }),
-      builtin['kernels-fit']({ goal }),
-      builtin['nobody-interferes']({ goal }),
-    ]),
     evidenceBefore,
     safety,
     quietBeforeRestart,

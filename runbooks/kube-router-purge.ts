@@ -7,19 +7,11 @@ import { defineRunbook, phase } from '../src/library/authoring.ts'
 import { builtin, isDone } from '../src/library/steps.ts'
 import { evidenceBefore, safety, verification } from './shared.ts'
 
-const goal = 'purge'
-
 export const kubeRouterPurge = defineRunbook({
   name: 'kube-router-purge',
   description: 'Remove only the rules that kube-router left when it was switched off',
   startsFrom: ['flannel', 'restarting', 'cilium', 'both', 'neither'],
   phases: () => [
-    phase('checks', 'Checks', [
-      builtin['inventory-complete']({ goal }),
-      builtin['cluster-whole']({ goal }),
-      builtin['controller-off'](),
-      builtin['rule-sets']({ goal }),
-    ]),
     evidenceBefore,
     safety,
     phase('clean', 'Clean', [builtin['frozen-rules']()]),

@@ -9,19 +9,12 @@ import { isBegunWithoutStage } from './earlier-releases.ts'
 import { changeRouting, checkRouting, evidenceBefore, quiet, safety, verification } from './shared.ts'
 import { stagePhase } from './stages.ts'
 
-const goal = 'routing'
-
 export const routingModeChange = defineRunbook({
   name: 'routing-mode-change',
   description: "Change Cilium's routing from tunnel to native or back, on all nodes at once",
   startsFrom: ['cilium', 'both'],
   options: z.object({ to: z.enum(['native', 'tunnel']).describe('how packets of pods reach other nodes') }),
   phases: (context) => [
-    phase('checks', 'Checks', [
-      builtin['inventory-complete']({ goal }),
-      builtin['cluster-whole']({ goal }),
-      builtin['nobody-interferes']({ goal }),
-    ]),
     evidenceBefore,
     safety,
     quiet,

@@ -43,22 +43,6 @@ export const verification = [
 
 // From flannel to Cilium
 
-/**
- * The pre-flight checks of every move. They change nothing.
- * `besideFlannel`: Cilium will start while flannel still runs.
- */
-export const moveChecks = ({ besideFlannel }: { besideFlannel: boolean }) => [
-  builtin['inventory-complete'](), // the inventory lists exactly the cluster's nodes
-  builtin['cluster-whole'](), // the cluster is healthy
-  builtin['k3s-as-expected'](), // migrate understands K3s' flags, and can edit them
-  builtin['api-found'](), // Cilium's agent will reach the API from every node
-  builtin['rule-sets']({ besideFlannel }), // migrate understands the nodes' firewall rules
-  builtin['hosts-fit'](), // the nodes have enough disk space, matching clocks and the needed programs
-  builtin['kernels-fit'](), // the kernels have what Cilium needs
-  builtin['network-open'](), // no firewall between the nodes drops Cilium's packets
-  builtin['nobody-interferes'](), // no upgrade or GitOps tool will change the cluster during the run
-]
-
 export const quietBeforeMove = phase('quiet', 'Quiet', [
   builtin['needs-tried'](), // check that SELinux and AppArmor let migrate's systemd units do their work
   onRollback['services-way-back'](), // make every node serve all Services again

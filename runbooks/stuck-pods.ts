@@ -13,11 +13,6 @@ export const stuckPods = defineRunbook({
   description: 'Free pods and namespaces that are stuck after an incident',
   startsFrom: ['flannel', 'prepared', 'trial', 'commit', 'restarting', 'cilium', 'both', 'neither', 'unknown'],
   phases: () => [
-    phase('checks', 'Checks', [
-      builtin['api-answers'](),
-      builtin['inventory-complete']({ goal: 'stuck' }),
-      builtin['left-alone'](),
-    ]),
     phase('pods', 'Pods', [builtin['stuck-sandboxes'](), builtin['stuck-pods'](), builtin['stuck-bare-pods']()]),
     phase('namespaces', 'Namespaces', [builtin['stuck-finalizers'](), builtin['stuck-namespaces']()]),
     phase('validate', 'Validate', [builtin['still-stuck']()]),

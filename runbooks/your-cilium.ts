@@ -3,20 +3,14 @@
  * Then it applies the values in stages. Each stage ends with a full verify, in a step that has the stage's id. The user can stop
  * at that step, or roll back to it.
  */
-import { defineRunbook, type Phase, phase, type Step } from '../src/library/authoring.ts'
+import { defineRunbook, type Phase, phase } from '../src/library/authoring.ts'
 import { builtin, type Stage, stagesOf } from '../src/library/steps.ts'
 import { staged } from './k3s-flannel-to-cilium.ts'
-import { inPlace, inPlaceChecks } from './k3s-flannel-to-cilium-in-place.ts'
-import { backupsAndProbes, evidenceBefore, isMoved, moveChecks, quiet, quietBeforeRestart } from './shared.ts'
+import { inPlace } from './k3s-flannel-to-cilium-in-place.ts'
+import { backupsAndProbes, evidenceBefore, isMoved, quiet, quietBeforeRestart } from './shared.ts'
 import { stagePhase } from './stages.ts'
 
-const goal = 'services'
-
-const begin = (checks: Step): Phase[] => [
-  phase('checks', 'Checks', [checks]),
-  evidenceBefore,
-  phase('safety', 'Safety', [backupsAndProbes, builtin['stage-images']()]),
-]
+const begin: Phase[] = [evidenceBefore, phase('safety', 'Safety', [backupsAndProbes, builtin['stage-images']()])]
 
 const validate = phase('validate', 'Validate', [
   builtin.unquiet(),
@@ -27,7 +21,7 @@ const validate = phase('validate', 'Validate', [
 ])
 
 const withMoveInPlace = (move: Stage, later: Stage[]): Phase[] => [
-  ...begin(inPlaceChecks),
+  ...begin,
   ...inPlace,
   stagePhase(move),
   phase('moved', 'End of the move', [builtin['origin-gone']()]),
@@ -36,23 +30,13 @@ const withMoveInPlace = (move: Stage, later: Stage[]): Phase[] => [
   validate,
 ]
 
-const withPodRestarts = (stages: Stage[]): Phase[] => [
-  ...begin(moveChecks({ besideFlannel: true })),
-  ...staged,
-  ...stages.map(stagePhase),
-  validate,
-]
+const withPodRestarts = (stages: Stage[]): Phase[] => [...begin, ...staged, ...stages.map(stagePhase), validate]
 
 const restartsK3s = (stages: Stage[]): boolean =>
   stages.some(({ id, takesOver }) => id === 'services' || takesOver === 'ServiceLB')
 
 const withoutMove = (stages: Stage[]): Phase[] => [
-  ...begin([
-    builtin['inventory-complete']({ goal }),
-    builtin['cluster-whole']({ goal }),
-    builtin['k3s-as-expected']({ goal }),
-    builtin['nobody-interferes']({ goal }),
-  ]),
+  ...begin,
   phase('policies', 'Policies', [builtin['policies-protected']()]), // for the corrections of an earlier release
   restartsK3s(stages) ? quietBeforeRestart : quiet,
   ...stages.map(stagePhase),

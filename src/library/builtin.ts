@@ -28,10 +28,7 @@ import { k3sSteps } from '../moves/k3s-restart/steps.ts'
 import { podSteps } from '../moves/pod-restart/steps.ts'
 import { toFlannelSteps } from '../moves/pod-restart/to-flannel-steps.ts'
 import { waveSteps } from '../moves/pod-restart/wave-steps.ts'
-import { ciliumChecks } from '../moves/preflight/cilium-steps.ts'
-import { clusterChecks } from '../moves/preflight/cluster-steps.ts'
 import { commitChecks } from '../moves/preflight/commit-steps.ts'
-import { nodeChecks } from '../moves/preflight/node-steps.ts'
 import { formerServicesSteps } from '../moves/stages/earlier-releases/services-steps.ts'
 import { kubeProxySteps } from '../moves/stages/kube-proxy-steps.ts'
 import { nodesReachableSteps } from '../moves/stages/nodes-reachable.ts'
@@ -47,9 +44,6 @@ import { ruleSteps } from './rule-steps.ts'
 
 export const tables = [
   ruleSteps,
-  clusterChecks,
-  nodeChecks,
-  ciliumChecks,
   flowSteps,
   outageSteps,
   backupSteps,

@@ -39,7 +39,8 @@ export function runOnCluster(context: Opened, inventory: Inventory): RunOnCluste
     const own = later.find(({ runId }) => runId === laterRunOf(stepId)) ?? context
     return undoerOf(own.plan, stepsOf(own), idInRun(stepId))
   }
-  return { inventory, plan: joinedPlan(plan, later), facts, isJoined: later.length > 0, declared, reader, clock }
+  const [isJoined, isIncident] = [later.length > 0, context.runbook.unsettled !== undefined]
+  return { inventory, plan: joinedPlan(plan, later), facts, isJoined, isIncident, declared, reader, clock }
 }
 
 /** The rules get only the nodes that were read just now. */

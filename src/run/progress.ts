@@ -17,6 +17,8 @@ export interface PlannedRun {
   /** Of the plan. */
   facts: Facts
   isJoined: boolean
+  /** Its runbook is made for a broken cluster, and has its checks only where it names them. */
+  isIncident: boolean
   /** Today's declaration of a step of the plan. */
   declared(stepId: string): ChangeStep<Facts, World> | undefined
 }
@@ -59,6 +61,7 @@ function isToCome(run: PlannedRun, state: RunState, { stepId, targets = [] }: Pl
 export function stepsToCome(run: PlannedRun, state: RunState): PlannedStep[] {
   const own = ({ stepId }: PlannedStep) => run.declared(stepId)?.effects ?? []
   const isInOutage =
+    run.isIncident ||
     !run.facts.kube.reachable ||
     run.plan.steps.some((step) => own(step).some((one) => beginOutage.includes(one)) && isInForce(state, step.stepId))
   return run.plan.steps

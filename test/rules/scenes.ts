@@ -124,6 +124,8 @@ export const scenes = {
   revert: before(onCilium, 'cilium-revert-to-vxlan'),
   'to-flannel': before(onCilium, 'cilium-to-flannel'),
   purge: before(onCilium, 'kube-router-purge'),
+  simulated: before(once(() => read(simulated))),
+  recovery: before(home, 'cilium-crashloop-recovery'),
   stuck: before(home, 'stuck-pods'),
   prepared: during(after(simulated, 'run --until proved'), resume),
   trial: during(inTrial, resume),

@@ -23,7 +23,8 @@ const withVxlanTrouble = on('s1', ({ kernel, network }) => {
 })
 
 test('host-gw has no tunnel, so nothing is said of one', () => {
-  expect(said('vxlan', withVxlanTrouble)).toMatch(/blocks .*UDP port 8473.*not installed: vxlan.*vmxnet3/s)
+  const withTunnel = said('vxlan', withVxlanTrouble)
+  for (const text of [/blocks .*8473/, /not installed: vxlan/, /vmxnet3/]) expect(withTunnel).toMatch(text)
   expect(said('host-gw', withVxlanTrouble)).not.toMatch(/8473|51871|vxlan|flannel\.1/i)
 })
 

@@ -69,7 +69,7 @@ test('a restart of K3s that would rename a node blocks until that is accepted, a
   facts.nodes.a1.host.hostname = 'web'
   const names = () => {
     const steps = runbook.phases({}, facts).flatMap(({ steps }) => steps)
-    const found = steps.find(({ id }) => id === 'k3s-as-expected').check(facts, {}, {})
+    const found = steps.find(({ id }) => id === 'restart-harmless')?.check(facts, {}, {}) ?? []
     return found.filter(isBlocking).flatMap(({ accept, detail }) => accept ?? detail)
   }
   expect(names()).toEqual([])

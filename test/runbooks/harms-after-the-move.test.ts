@@ -168,18 +168,6 @@ test('a unit that would kill the containers stops the commit, and a rollback spa
   expect(restartHarm(facts.nodes.s1, facts.kube)?.id).toBe('k3s-stop-keeps-containers')
 })
 
-test('such a unit stops a recovery only if that restarts K3s', () => {
-  const facts = cluster()
-  facts.nodes.s1.unit.killMode = 'control-group'
-  const ids = (restart: string) =>
-    builtin['k3s-as-expected']({ goal: 'recovery', restart })(wanting(null, facts))
-      .check(facts, {}, {})
-      .filter(isBlocking)
-      .map(({ id }) => id)
-  expect(ids('plain')).toContain('k3s-stop-keeps-containers')
-  expect(ids('none')).not.toContain('k3s-stop-keeps-containers')
-})
-
 test.each([
   ['1.18.2', {}, true],
   ['1.18.2', { sessionAffinity: true }, false],

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { noPolicyOpensWithRules } from '../../src/cluster/policies/checks.ts'
+import { noPolicyOpensWithRules } from '../../src/cluster/policies/enforced-today.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { plan } from '../../src/engine/planner.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'

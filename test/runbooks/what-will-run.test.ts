@@ -208,7 +208,9 @@ describe('ports that only the values need', () => {
     const facts = onCilium({ hubble: { relay: { enabled: true } } })
     withUfw('8473/udp')(facts)
     const found = valuesFit(contextWith(text, {}, facts)).filter(({ id }) => id === 'ports-open')
-    expect(new Set(found.map(({ detail }) => detail))).toEqual(new Set(["the node's own firewall closes 51871/udp"]))
+    expect(new Set(found.map(({ detail }) => detail))).toEqual(
+      new Set(["Cilium's WireGuard: the node's own firewall closes 51871/udp"]),
+    )
   })
 })
 

@@ -334,7 +334,6 @@ const hosts: Action[] = [
     /move that file to another folder|^remove the plugin before the run/g,
     (scene) => delete scene.node.cni.files[cniFileOf(scene)],
   ],
-  [/add them to \/etc\/hosts/g, ({ node }) => Object.assign(node.host, { resolves: {} })],
   [/rename the file so that it sorts before/g, ({ node }) => Object.assign(node.kernel, { lateRpFilter: [] })],
   [/^remove the template/g, ({ node }) => Object.assign(node.k3s, { containerdTemplate: false })],
   [

@@ -5,8 +5,8 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { about } from '../../model/steps/finding.ts'
 import { guardMs } from './network-guards.ts'
 
-const nodesCheck = about('nodes-answer', 'every node answers')
-const apiCheck = about('api-answers', 'the Kubernetes API answers')
+export const nodesCheck = about('nodes-answer', 'every node answers')
+export const apiCheck = about('api-answers', 'the Kubernetes API answers')
 const hint = `If a guard (migrate's safety timer) was armed on the node, it restores the node's network within ${guardMs / 60_000} min. Otherwise power-cycle the node`
 
 /** Warns about nodes and an API that do not answer. The run can begin without them, and waits for them later. */
@@ -38,23 +38,12 @@ export function nodesAnswer({ silent = {} }: Facts): Finding[] {
   return missing.length > 0 ? missing : [nodesCheck.fine('yes')]
 }
 
-/** Blocks if the lifeboat is silent: it is the one server that the run begins from. */
-export function lifeboatAnswers({ silent = {} }: Facts, inventory: Inventory): Finding[] {
-  const { lifeboat } = inventory
-  const isAlone = !hasLifeboat(inventory)
-  const check = isAlone
-    ? about('lifeboat-answers', 'the server answers')
-    : about('lifeboat-answers', 'the lifeboat (the server that gets Cilium last) answers')
-  const here = check.on(lifeboat)
-  const fix = isAlone
-    ? `${hint}. Then plan again`
-    : 'set lifeboat in the inventory to a server that answers, then plan again'
-  const why = silent[lifeboat]
-  return why === undefined ? [here.fine('the run begins from this server')] : [here.blocks(why, fix)]
-}
+export const lifeboatCheck = about('lifeboat-answers', 'the server from which the run begins answers')
 
-export function apiAnswers({ kube }: Facts): Finding[] {
-  return kube.reachable
-    ? [apiCheck.fine(kube.version ?? 'yes')]
-    : [apiCheck.blocks(kube.error ?? 'no reason given', "read K3s' log on a server: journalctl -u 'k3s*'")]
+export function lifeboatAnswers({ silent = {} }: Facts, inventory: Inventory): Finding {
+  const here = lifeboatCheck.on(inventory.lifeboat)
+  const fix = hasLifeboat(inventory)
+    ? 'set lifeboat in the inventory to a server that answers, then plan again'
+    : `${hint}. Then plan again`
+  return here.blocksIf(silent[inventory.lifeboat] ?? null, fix)
 }

@@ -27,22 +27,23 @@ export function agentsHealthy(facts: Facts, tunnelPort: number): Finding[] {
   return [problem === null ? here.fine(firstFew(names)) : here.blocks(problem, readAgentLog)]
 }
 
+export const ciliumBroken = about('cilium-broken', 'Cilium does not work')
+
 /**
  * Blocks the recovery from a failing Cilium where Cilium works. A silent node or API may be the trouble itself. Beside flannel on the
  * same port all agents are ready, but their tunnels are down.
  */
 export function ciliumFails({ silent = {}, kube, nodes }: Facts): Finding {
-  const here = about('cilium-broken', 'Cilium does not work')
   const { daemonSet } = kube.cilium
   const isReady = daemonSet !== null && daemonSet.desired > 0 && daemonSet.ready === daemonSet.desired
   if (!kube.reachable || Object.keys(silent).length > 0 || !isReady)
-    return here.fine('an agent is not ready, or a node or the API does not answer')
+    return ciliumBroken.fine('an agent is not ready, or a node or the API does not answer')
   const withoutTunnel = Object.values(nodes).filter(({ network }) =>
     network.links.some(({ name, up }) => name === 'cilium_vxlan' && !up),
   )
   return withoutTunnel.length > 0
-    ? here.fine(`cilium_vxlan is DOWN on ${firstFew(withoutTunnel.map(({ name }) => name))}`)
-    : here.blocks(
+    ? ciliumBroken.fine(`cilium_vxlan is DOWN on ${firstFew(withoutTunnel.map(({ name }) => name))}`)
+    : ciliumBroken.blocks(
         `Cilium works: every node answers, and all ${daemonSet.ready} agents are ready`,
         'to replace a working Cilium with flannel: migrate plan --runbook cilium-to-flannel',
       )

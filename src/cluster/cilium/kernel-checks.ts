@@ -9,10 +9,11 @@ import { isAfterKnownSeries, isKernelEnough, linuxFor } from './releases.ts'
 
 const architectures = ['x86_64', 'aarch64', 'arm64']
 
+export const newEnough = about('kernel-version', 'the kernel is new enough for this release of Cilium')
+
 export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
   const need = linuxFor(cilium.version)
-  const check = about('kernel-version', `the kernel is new enough for Cilium ${cilium.version}`)
-  return onEachNode(facts, 'kernel', check, ({ arch }, here, { host }) => {
+  return onEachNode(facts, 'kernel', newEnough, ({ arch }, here, { host }) => {
     if (!architectures.includes(arch))
       return here.blocks(
         `the CPU architecture is ${arch}, and Cilium has images only for amd64 and arm64`,
@@ -49,8 +50,10 @@ export interface BtfNeed {
   instead: string
 }
 
+export const hasBtf = about('kernel-btf', 'the kernel has BTF')
+
 export function kernelHasBtf(facts: Facts, { version, cause, instead }: BtfNeed): Finding[] {
-  return onEachNode(facts, 'kernel', about('kernel-btf', 'the kernel has BTF'), ({ btf }, here, { name }) => {
+  return onEachNode(facts, 'kernel', hasBtf, ({ btf }, here, { name }) => {
     if (btf === undefined)
       return cause ? here.unknown(`the saved facts of ${name} do not say whether its kernel has BTF`, readAgain) : []
     if (btf) return here.fine('in /sys/kernel/btf/vmlinux')

@@ -1,6 +1,8 @@
 /** Hosts on which kube-router would damage Cilium's rules, and so turn the firewall off: docs/old-iptables.md. Pure. */
+
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, orFine } from '../../model/steps/finding.ts'
 import { runningVersion } from '../k3s/identity-checks.ts'
 import { sparesOtherChains } from '../k3s/release-table.ts'
@@ -56,7 +58,7 @@ function nowAndAfterRestart(facts: Facts, node: NodeFacts): Finding[] {
   return afterRestart(node)
 }
 
-/** Before Cilium starts beside kube-router. Older saved facts lack the versions: the run reads them before its first change. */
+/** Older saved facts lack the versions: the run reads them before its first change. */
 export function iptablesFitsCilium(facts: Facts): Finding[] {
   const nodes = Object.values(facts.nodes).filter(({ netfilter }) => netfilter.programs)
   if (nodes.length === 0 || !runsKubeRouter(facts)) return []
@@ -67,17 +69,31 @@ export function iptablesFitsCilium(facts: Facts): Finding[] {
   )
 }
 
+export const iptablesSparesCilium: Rule = {
+  checks: [check],
+  about: ['runs-beside-flannel'],
+  step: 'rule-sets',
+  reads: ['unit', 'k3s', 'netfilter', 'kube'],
+  find: iptablesFitsCilium,
+  reason:
+    "With [an iptables before 1.8.8](../old-iptables.md), kube-router before 2.12 damages a rule of Cilium, so that the host's firewall accepts every packet.",
+  remedy: 'Give K3s another iptables, or upgrade K3s.',
+  restsOn: { report: 'kube-router#1370' },
+  examples: [{ in: 'simulated', fires: { 'a1.netfilter.programs.running.version': '1.8.7' }, remedy: 'undo' }],
+}
+
 /** Before a rollback restarts K3s with kube-router while Cilium still runs. Reads `netfilter`. */
 export const iptablesFitsRollback = (facts: Facts): Finding[] => Object.values(facts.nodes).flatMap(afterRestart)
 
 const acceptsAll = /^-A CILIUM_(INPUT|OUTPUT) (-m comment --comment "[^"\n]*" )?-j ACCEPT$/m
+
+const bypass = about('firewall-bypassed', "Cilium's rules do not bypass the host's firewall")
 
 /**
  * Nodes whose firewall is off now, or will be after kube-router's next sync: Cilium writes its rules anew every 30 minutes.
  * @param level `warns` in a run, where stopping would only keep the firewall off for longer
  */
 export function firewallsNotBypassed(facts: Facts, level: 'blocks' | 'warns'): Finding[] {
-  const bypass = about('firewall-bypassed', "Cilium's rules do not bypass the host's firewall")
   const hasKubeRouter = runsKubeRouter(facts)
   return Object.values(facts.nodes).flatMap((node) => {
     const { name } = node

@@ -13,12 +13,13 @@ export const etcdOf = (facts: Facts): EtcdState | null =>
 /** Why the member of some server is not healthy, or null. */
 export const datastoreProblem = (facts: Facts): string | null => etcdOf(facts)?.sick?.says ?? null
 
+export const etcdHealthy = about('datastore-healthy', 'etcd is healthy')
+
 export function datastoreHealthy(facts: Facts): Finding[] {
   const etcd = etcdOf(facts)
   if (etcd === null) return []
-  const here = about('datastore-healthy', 'etcd is healthy')
-  if (etcd.sick === null) return [here.fine('yes')]
-  return [here.blocks(etcd.sick.says, `read K3s' log on ${etcd.sick.server}: journalctl -u 'k3s*'`)]
+  if (etcd.sick === null) return [etcdHealthy.fine('yes')]
+  return [etcdHealthy.blocks(etcd.sick.says, `read K3s' log on ${etcd.sick.server}: journalctl -u 'k3s*'`)]
 }
 
 /**

@@ -2,10 +2,9 @@ import { bind, type Operation } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { includeUnreachable, nodesFor, type StepTable, withOptions, withTraits } from '../../model/steps/declare.ts'
-import { minutes, onNodes, preflightGate } from '../../model/steps/step.ts'
+import { minutes, onNodes } from '../../model/steps/step.ts'
 import type { World } from '../../model/steps/world.ts'
 import { backupTaken } from './backup-taken.ts'
-import { databaseBackedUp } from './checks.ts'
 import { etcdSnapshot } from './etcd-snapshot.ts'
 import { type Datastore, datastoreOf } from './kind.ts'
 import { sqliteBackup } from './sqlite-backup.ts'
@@ -78,16 +77,6 @@ export const backupSteps = {
     title: "Copy SQLite's database to this machine again, and check it",
     operation: bind(sqliteBackup, () => ({ atCommit: true as const })),
   })),
-
-  'database-confirmed': ({ inventory }) => ({
-    ...preflightGate({
-      title: 'You have backed up the external database',
-      why: 'migrate cannot back up an external database.',
-      reads: [],
-      check: () => [databaseBackedUp(inventory)],
-    }),
-    ...only('external'),
-  }),
 
   'database-backup': ({ inventory }) => ({
     ...onOneServer(inventory, 'external'),

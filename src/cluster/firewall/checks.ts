@@ -1,9 +1,9 @@
 /** Whether what the nodes' firewalls close stays closed: docs/firewalls.md */
 import type { Finding, NodeCommand } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
+import { isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine, withCommands } from '../../model/steps/finding.ts'
+import { about, firstFew, orFine, withAccepted, withCommands } from '../../model/steps/finding.ts'
 import { ciliumPodRanges, installedPool } from '../cilium/kept-range.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
@@ -24,8 +24,8 @@ import { rulesForCilium } from './rules-for-pods.ts'
 import { openingName, servedPorts } from './served-ports.ts'
 import { type Side, sidesOf } from './sides.ts'
 
-const check = about('firewall-kept', "what the nodes' firewalls block stays blocked")
-const passing = about('firewall-passes', "the nodes' firewalls let the pods' packets through as before")
+export const kept = about('firewall-kept', "what the nodes' firewalls block stays blocked")
+export const passing = about('firewall-passes', "the nodes' firewalls let the pods' packets through as before")
 
 /** `keep` lets the rule work, and `close` is the better way where something opens. */
 const causes: Record<Cause, { why: string; keep: string; close?: string }> = {
@@ -103,21 +103,20 @@ function openingFindings(
 ): Finding[] {
   const wayToClose = (cause: Cause) =>
     cause === 'names' ? `${causes.names.keep} ${podRanges.join(' or ')}` : (causes[cause].close ?? causes[cause].keep)
+  // Apart, so that no command closes what is accepted.
   const { given = [], open = [] } = Object.groupBy(openings, ({ name }) =>
     isAccepted(name, accepted) ? 'given' : 'open',
   )
-  return [
-    ...byCause(open, (cause, some) =>
-      advising(
-        some,
-        check.blocks(
-          openingText(cause, some),
-          `${wayToClose(cause)}. To accept that it becomes reachable, ${howToAccept(some.map(({ name }) => name))}`,
-        ),
+  const harm = (cause: Cause, some: readonly Opening[]) =>
+    withAccepted(
+      kept.harms(
+        some.map(({ name }) => name),
+        openingText(cause, some),
+        wayToClose(cause),
       ),
-    ),
-    ...byCause(given, (cause, some) => check.notes(`${openingText(cause, some)} (accepted)`)),
-  ]
+      accepted,
+    )
+  return [...byCause(open, (cause, some) => advising(some, harm(cause, some))), ...byCause(given, harm)]
 }
 
 const closingFindings = (closing: readonly NamedRule[], podRanges: readonly string[]): Finding[] =>
@@ -135,7 +134,7 @@ const closingFindings = (closing: readonly NamedRule[], podRanges: readonly stri
       ]
 
 const tunnelOf = ({ listeners }: Datapath): Listener | undefined => listeners.find(({ isTunnel }) => isTunnel)
-const tunnelNew = about('tunnel-new', 'no new port leads to the pods')
+export const tunnelNew = about('tunnel-new', 'no new port leads to the pods')
 
 /** Where a stranger reaches this port of the node. The tunnel runs over the nodes' IPv4 addresses. */
 function openSides(facts: Facts, node: NodeFacts, datapath: Datapath, port: Listener): Side[] {
@@ -220,7 +219,7 @@ export function rulesOutliveCilium(facts: Facts, before?: Facts): Finding[] {
   })
   if (lost.length === 0) return []
   return [
-    check.harms(
+    kept.harms(
       lost.map(({ rule }) => ruleName(rule)),
       `rules on ${nodesOf(lost)} will stop working: flannel's pods have other interfaces or addresses. Your rules: ${rulesOf(lost)}`,
       `if you need these rules, add the same rules for flannel's pod range ${podRanges.join(' or ')}`,
@@ -362,7 +361,7 @@ export function firewallKept(
     ...byCause(idle, (cause, some) =>
       advising(
         some,
-        check.harms(
+        kept.harms(
           some.map(({ rule }) => ruleName(rule)),
           `rules on ${nodesOf(some)} will stop working: ${causes[cause].why}. Your rules: ${rulesOf(some)}`,
           `if you need these rules, ${causes[cause].keep}`,
@@ -372,12 +371,12 @@ export function firewallKept(
     ...(unjudged.length === 0
       ? []
       : [
-          check.harms(
+          kept.harms(
             unjudged.map(({ rule }) => ruleName(rule)),
             `migrate can't tell whether these rules on ${nodesOf(unjudged)} will still work under Cilium: ${rulesOf(unjudged)}`,
             'compare them with docs/firewalls.md#rules-that-stop-working, and replace those that stop working',
           ),
         ]),
   ]
-  return [...orFine(found, check, 'no firewall rule was found to stop working'), ...firstTunnel(transition, nodes)]
+  return [...orFine(found, kept, 'no firewall rule was found to stop working'), ...firstTunnel(transition, nodes)]
 }

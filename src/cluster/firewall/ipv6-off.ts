@@ -7,7 +7,8 @@ import { ipv6PodRange } from '../flannel/network.ts'
 /** The node's own, those of pods, and Docker's, on which Docker switches it off. */
 const notOwners = /^(lo$|cni0$|flannel|cilium|lxc(?!br)|veth|kube-|nodelocaldns|docker|br-[0-9a-f]{12}$)/
 
-/** Source: Cilium 1.19.4 pkg/datapath/loader/base.go, which writes net.ipv6.conf.all.disable_ipv6=0. */
+export const staysOff = about('ipv6-stays-off', 'IPv6 stays off where it is off')
+
 export function ipv6StaysOff(facts: Facts): Finding[] {
   if (!ipv6PodRange(facts)) return []
   return Object.values(facts.nodes).flatMap((node) => {
@@ -16,15 +17,13 @@ export function ipv6StaysOff(facts: Facts): Finding[] {
     const keyOf = (link: string) => `net.ipv6.conf.${link.replaceAll('.', '/')}.disable_ipv6`
     const off = links.filter((link) => node.kernel?.sysctls[keyOf(link)] === '1')
     if (off.length === 0) return []
-    return about('ipv6-stays-off', 'IPv6 stays off where it is off')
-      .on(node.name)
-      .harms(
-        namesOf(
-          'ipv6-on',
-          off.map((link) => `${node.name}/${link}`),
-        ),
-        `Cilium would switch IPv6 on for ${firstFew(off)} on ${node.name}, so the neighbours there could reach that node's programs over IPv6`,
-        'drop IPv6 at these interfaces in the firewall, and then accept their names',
-      )
+    return staysOff.on(node.name).harms(
+      namesOf(
+        'ipv6-on',
+        off.map((link) => `${node.name}/${link}`),
+      ),
+      `Cilium would switch IPv6 on for ${firstFew(off)} on ${node.name}, so the neighbours there could reach that node's programs over IPv6`,
+      'drop IPv6 at these interfaces in the firewall, and then accept their names',
+    )
   })
 }

@@ -5,16 +5,6 @@ import { about, firstFew, onEachNode } from '../../model/steps/finding.ts'
 import { installAdvice } from './programs.ts'
 import { proxiedPolicies, proxyLostNames, redirectsByNetfilter } from './proxy-users.ts'
 
-/*
- * Source: Cilium's system requirements of each release. 1.13.9 ran without CRYPTO_USER_API_HASH and SCHEDSTATS, so
- * these are only notes.
- *
- * Without /sys/fs/bpf on the host, the maps go with the agent's pod, and a restart can cut the node off (cilium#28755).
- *
- * Strict rp_filter drops Cilium's packets. Its file in /etc/sysctl.d loses to one that sorts later (cilium#10645,
- * #20072).
- */
-
 /** Without these, no agent starts, or no packet gets through the tunnel. */
 const essential = [
   'BPF',
@@ -50,11 +40,11 @@ function modulesAdvice(node: NodeFacts): string {
   return `if the kernel was upgraded, reboot ${node.name}. Otherwise install the package with the modules of ${kernel}`
 }
 
-/** The kernel was built with the options that Cilium uses, and their modules are installed. */
+export const hasOptions = about('kernel-options', 'the kernel has the options that Cilium uses')
+
 export function kernelOptions(facts: Facts, hasTunnel: boolean): Finding[] {
-  const check = about('kernel-options', 'the kernel has the options that Cilium uses')
   const isUsed = (name: string) => name.toUpperCase() !== 'VXLAN' || hasTunnel
-  return onEachNode(facts, 'kernel', check, ({ config, filesystems, ...kernel }, here, node) => {
+  return onEachNode(facts, 'kernel', hasOptions, ({ config, filesystems, ...kernel }, here, node) => {
     const missingModules = kernel.missingModules.filter(isUsed)
     if (missingModules.length > 0)
       return here.blocks(`these kernel modules are not installed: ${missingModules.join(', ')}`, modulesAdvice(node))
@@ -89,9 +79,10 @@ export function kernelOptions(facts: Facts, hasTunnel: boolean): Finding[] {
   })
 }
 
-/** On the host's own mount, BPF maps survive a restart of the agent's pod. Otherwise the node can lose its network (cilium#28755). */
+export const hasBpfMount = about('bpf-filesystem', 'the BPF file system is mounted')
+
 export function bpfMounted(facts: Facts): Finding[] {
-  return onEachNode(facts, 'kernel', about('bpf-filesystem', 'the BPF file system is mounted'), ({ mounts }, here) =>
+  return onEachNode(facts, 'kernel', hasBpfMount, ({ mounts }, here) =>
     mounts.some(({ type, path }) => type === 'bpf' && path === '/sys/fs/bpf')
       ? here.fine('at /sys/fs/bpf')
       : here.blocks(
@@ -101,60 +92,41 @@ export function bpfMounted(facts: Facts): Finding[] {
   )
 }
 
-/** Cilium mounts it itself, if the kernel has it. Every process is in it, also where the node uses version 1. */
-export function cgroupV2(facts: Facts): Finding[] {
-  return onEachNode(
-    facts,
-    'kernel',
-    about('cgroup-v2', 'the kernel has cgroup v2'),
-    ({ filesystems, mounts }, here) => {
-      if (!filesystems.includes('cgroup2'))
-        return here.blocks('the kernel has no cgroup v2', 'use a kernel with cgroup v2: version 4.5 or later')
-      const path = mounts.find(({ type }) => type === 'cgroup2')?.path
-      return here.fine(path === undefined ? 'Cilium mounts cgroup v2' : `mounted at ${path}`)
-    },
-  )
-}
+export const sparesPackets = about('reverse-path-filter', "reverse path filtering does not drop Cilium's packets")
 
-/** Cilium turns strict reverse path filtering off in 99-zzz-override_cilium.conf. */
 export function rpFilter(facts: Facts, { cilium }: Inventory): Finding[] {
   const isByHand =
     Object(Object(cilium.wanted?.values).sysctlfix).enabled === false ||
     Object(cilium.values.sysctlfix).enabled === false
-  return onEachNode(
-    facts,
-    'kernel',
-    about('reverse-path-filter', "reverse path filtering does not drop Cilium's packets"),
-    (kernel, here, node) => {
-      if (kernel.lateRpFilter.length > 0)
-        return here.blocks(
-          `${firstFew(kernel.lateRpFilter)} sets rp_filter and is read after Cilium's 99-zzz-override_cilium.conf`,
-          'rename the file so that it sorts before 99-zzz',
-        )
-      const strict = ['all', 'default'].filter((which) => kernel.sysctls[`net.ipv4.conf.${which}.rp_filter`] === '1')
-      const settings = strict.map((which) => `net.ipv4.conf.${which}.rp_filter`).join(' and ')
-      if (!kernel.sysctlWritable && (strict.length > 0 || !isByHand))
-        return strict.length > 0
-          ? here.blocks(
-              `${settings} is 1 (strict), and Cilium cannot change it, because /etc/sysctl.d is read-only`,
-              "set net.ipv4.conf.*.rp_filter to 0 in the system's own configuration",
-            )
-          : here.warns(
-              '/etc/sysctl.d is read-only, so Cilium cannot keep systemd from setting rp_filter on new interfaces',
-              'set net.ipv4.conf.*.rp_filter to 0 yourself, and sysctlfix.enabled to false under cilium.values in the inventory',
-            )
-      // An interface filters by the higher of `all` and its own value, which it has from `default`. Cilium sets only `all`.
-      if (strict.includes('all') && kernel.sysctls['net.ipv4.conf.default.rp_filter'] === '0')
-        return here.harms(
-          [`source-filter-off:${node.name}`],
-          'only net.ipv4.conf.all.rp_filter makes this node drop packets with a forged source, and Cilium sets that to 0',
-          'set it for each interface instead: put net.ipv4.conf.default.rp_filter=1 and net.ipv4.conf.*.rp_filter=1 into a file in /etc/sysctl.d, and run: sysctl --system',
-        )
-      return here.fine(
-        strict.length > 0
-          ? 'rp_filter is strict now, and Cilium turns it off for its own interfaces'
-          : 'rp_filter is not strict',
+  return onEachNode(facts, 'kernel', sparesPackets, (kernel, here, node) => {
+    if (kernel.lateRpFilter.length > 0)
+      return here.blocks(
+        `${firstFew(kernel.lateRpFilter)} sets rp_filter and is read after Cilium's 99-zzz-override_cilium.conf`,
+        'rename the file so that it sorts before 99-zzz',
       )
-    },
-  )
+    const strict = ['all', 'default'].filter((which) => kernel.sysctls[`net.ipv4.conf.${which}.rp_filter`] === '1')
+    const settings = strict.map((which) => `net.ipv4.conf.${which}.rp_filter`).join(' and ')
+    if (!kernel.sysctlWritable && (strict.length > 0 || !isByHand))
+      return strict.length > 0
+        ? here.blocks(
+            `${settings} is 1 (strict), and Cilium cannot change it, because /etc/sysctl.d is read-only`,
+            "set net.ipv4.conf.*.rp_filter to 0 in the system's own configuration",
+          )
+        : here.warns(
+            '/etc/sysctl.d is read-only, so Cilium cannot keep systemd from setting rp_filter on new interfaces',
+            'set net.ipv4.conf.*.rp_filter to 0 yourself, and sysctlfix.enabled to false under cilium.values in the inventory',
+          )
+    // An interface filters by the higher of `all` and its own value, which it has from `default`. Cilium sets only `all`.
+    if (strict.includes('all') && kernel.sysctls['net.ipv4.conf.default.rp_filter'] === '0')
+      return here.harms(
+        [`source-filter-off:${node.name}`],
+        'only net.ipv4.conf.all.rp_filter makes this node drop packets with a forged source, and Cilium sets that to 0',
+        'set it for each interface instead: put net.ipv4.conf.default.rp_filter=1 and net.ipv4.conf.*.rp_filter=1 into a file in /etc/sysctl.d, and run: sysctl --system',
+      )
+    return here.fine(
+      strict.length > 0
+        ? 'rp_filter is strict now, and Cilium turns it off for its own interfaces'
+        : 'rp_filter is not strict',
+    )
+  })
 }

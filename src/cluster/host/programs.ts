@@ -1,6 +1,6 @@
 import { readableCommand } from '../../base/quote.ts'
-import type { Finding } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about } from '../../model/steps/finding.ts'
 
 /*
@@ -39,20 +39,27 @@ export function installAdvice({ name, host: { os } }: NodeFacts, packages: reado
   return `install ${names} with the package manager of ${name}`
 }
 
-/** The programs that migrate runs on the nodes: the host's, or those of K3s. */
-export function programsInstalled(facts: Facts): Finding[] {
-  return Object.values(facts.nodes).map((node) => {
-    const here = about('programs', 'the nodes have the programs that migrate needs').on(node.name)
-    const { rulesets, ipsets } = node.netfilter
-    const setsUnread = ipsets === '' && Object.values(rulesets).some((text) => text?.includes('--match-set'))
-    const needed = Object.entries({
-      ...always,
-      ...(setsUnread ? { ipset: 'ipset' } : {}),
-    })
-    const missing = needed.filter(([program]) => node.host.commands[program] === false)
-    const names = (programs: typeof needed) => programs.map(([program]) => program).join(', ')
-    if (missing.length === 0) return here.fine(names(needed))
-    const packages = missing.map(([, name]) => name)
-    return here.blocks(`neither the node nor its K3s has ${names(missing)}`, installAdvice(node, packages))
-  })
+export const programsInstalled: Rule = {
+  checks: [about('programs', 'the nodes have the programs that migrate needs')],
+  about: ['switches-pods', 'removes-rules', 'removes-leftovers'],
+  step: 'hosts-fit',
+  reads: ['host', 'netfilter'],
+  onlyAtStart: true,
+  find: ({ nodes }, _run, check) =>
+    Object.values(nodes).map((node) => {
+      const { rulesets, ipsets } = node.netfilter
+      const setsUnread = ipsets === '' && Object.values(rulesets).some((text) => text?.includes('--match-set'))
+      const needed = Object.entries({ ...always, ...(setsUnread && { ipset: 'ipset' }) })
+      const missing = needed.filter(([program]) => node.host.commands[program] === false)
+      const names = (programs: typeof needed) => programs.map(([program]) => program).join(', ')
+      if (missing.length === 0) return check.on(node.name).fine(names(needed))
+      const packages = missing.map(([, name]) => name)
+      return check
+        .on(node.name)
+        .blocks(`neither the node nor its K3s has ${names(missing)}`, installAdvice(node, packages))
+    }),
+  reason: "`migrate` uses the host's programs, or else those that K3s brings.",
+  remedy: 'Install the package that the finding names.',
+  restsOn: { own: 'the scripts that it runs on the nodes' },
+  examples: [{ fires: { 'a1.host.commands.bash': false }, remedy: 'undo' }],
 }

@@ -1,8 +1,11 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about } from '../../model/steps/finding.ts'
-import { datastoreHealthy, datastoreProblem, hasLease } from '../datastore/health.ts'
+import { changeNodes, isRepair } from '../../model/rules/effects.ts'
+import type { Rule } from '../../model/rules/rule.ts'
+import { about, orFine } from '../../model/steps/finding.ts'
+import { datastoreHealthy, datastoreProblem, etcdHealthy, hasLease } from '../datastore/health.ts'
 import { apiAskedMs } from '../host/pace.ts'
+import { isStopped } from './unit.ts'
 
 /** An older heartbeat proves nothing: the kubelet renews its Lease every 10 s. */
 const freshMs = 30_000
@@ -63,27 +66,61 @@ export const k3sProblem = (facts: Facts): string | null =>
 /** The same, and the nodes must be Ready. */
 export const clusterProblem = (facts: Facts): string | null => k3sProblem(facts) ?? nodesProblem(facts, true)
 
+const controlPlane = about('control-plane-healthy', 'the control plane is healthy')
+
 /** The datastore and the control plane, without the nodes: these come back first after a restart of all servers. */
 export function controlPlaneHealthy(facts: Facts): Finding[] {
   return [
     ...datastoreHealthy(facts),
-    about('control-plane-healthy', 'the control plane is healthy').blocksIf(
-      controlPlaneProblem(facts),
-      "read K3s' log on a server: journalctl -u 'k3s*'",
-    ),
+    controlPlane.blocksIf(controlPlaneProblem(facts), "read K3s' log on a server: journalctl -u 'k3s*'"),
   ]
 }
+
+const alive = about('nodes-alive', 'every node is alive')
 
 /** @param nodesReady false while the nodes have no CNI configuration */
 export const clusterHealthy = (facts: Facts, { nodesReady = true } = {}): Finding[] => [
   ...controlPlaneHealthy(facts),
   // Without the API, nothing is known of heartbeats, and the control plane's finding blocks.
   ...(facts.kube.reachable
-    ? [
-        about('nodes-alive', 'every node is alive').blocksIf(
-          nodesProblem(facts, nodesReady),
-          "read K3s' log on that node: journalctl -u 'k3s*'",
-        ),
-      ]
+    ? [alive.blocksIf(nodesProblem(facts, nodesReady), "read K3s' log on that node: journalctl -u 'k3s*'")]
     : []),
 ]
+
+const runs = about('k3s-runs', 'K3s runs on every node')
+
+/** A run that was abandoned half-way may have left K3s stopped on some nodes. */
+export function k3sRunning(facts: Facts): Finding[] {
+  const stopped = Object.values(facts.nodes).filter(({ unit }) => isStopped(unit))
+  const findings = stopped.map(({ name, unit }) =>
+    runs
+      .on(name)
+      .blocks(
+        `${unit.name} on ${name} is ${unit.activeState}`,
+        `start K3s on ${name}: systemctl start --no-block ${unit.name}`,
+      ),
+  )
+  return orFine(findings, runs, 'yes')
+}
+
+export const clusterIsHealthy: Rule = {
+  checks: [controlPlane, etcdHealthy, alive, runs],
+  about: changeNodes,
+  step: 'cluster-whole',
+  reads: ['unit', 'k3s', 'host', 'etcd', 'kube'],
+  onlyAtStart: true,
+  find: (now, run) =>
+    isRepair(run) ? clusterHealthy(now, { nodesReady: false }) : [...k3sRunning(now), ...clusterHealthy(now)],
+  reason:
+    'If something is broken already, nobody can tell later whether the run broke it. For `cilium-to-flannel` and `cilium-revert-to-vxlan`, the nodes need only send heartbeats, because Cilium may be why they are not Ready.',
+  remedy: "Read K3s' log on that node, and repair the cause.",
+  restsOn: { own: 'the checks after each restart, which wait until the cluster is healthy' },
+  examples: [
+    { fires: { 'kube.nodes.0.ready': false }, remedy: 'undo' },
+    {
+      in: 'to-flannel',
+      fires: { 'kube.nodes.0.heartbeatMs': null },
+      remedy: { 'kube.nodes.0.heartbeatMs': 9e12, 'kube.nodes.0.ready': false },
+    },
+  ],
+}

@@ -2,13 +2,15 @@
  * containerd's CNI folders, beyond the config.toml that K3s writes. K3s changes the network by writing other folders there. A file
  * that containerd imports wins over that, and stays as it is.
  */
+
 import { z } from 'zod'
 import { unlessThrown } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Finding } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { NodeFacts } from '../../model/facts/facts.ts'
 import type { Family } from '../../model/facts/family.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
 import { defaultBinDir, defaultConfDir } from '../host/cni-files.ts'
 
@@ -89,15 +91,47 @@ function answerFindings({ name, containerd }: NodeFacts): Finding[] {
   ]
 }
 
-/** Before a move to Cilium. */
-export function containerdUsesK3sFolders(facts: Facts): Finding[] {
-  const found = Object.values(facts.nodes).flatMap((node) => {
-    const ofFiles = importFindings(node, () => true)
-    return ofFiles.length > 0 ? ofFiles : answerFindings(node)
-  })
-  return orFine(found, check, "containerd uses K3s' folders, and no file that it imports names other ones")
+const ownConfig = about('containerd-config', "containerd's configuration comes from K3s alone")
+
+function templateFindings({ name, k3s }: NodeFacts): Finding[] {
+  if (!k3s.containerdTemplate) return []
+  const here = ownConfig.on(name)
+  return [
+    k3s.templateKeepsCni
+      ? here.warns(
+          `${name} has a containerd template that adds to K3s' own configuration, and names no CNI directory. The move was never tested with a custom containerd template`,
+          'after the run, test the pods that need that template, such as those with a GPU',
+        )
+      : here.blocks(
+          `${name} has a containerd template, config.toml.tmpl or config-v3.toml.tmpl, in /var/lib/rancher/k3s/agent/etc/containerd. Its CNI directories may not change when flannel is switched off (k3s#7999, k3s#9557)`,
+          'remove the template, or only its CNI section if it extends the base template; restart K3s; plan again',
+        ),
+  ]
 }
 
-/** Before a return to flannel, which a file with flannel's own folders does not hinder. Says nothing else. */
-export const containerdCanReturn = (facts: Facts): Finding[] =>
-  Object.values(facts.nodes).flatMap((node) => importFindings(node, (folder) => !folder.includes('/rancher/k3s/')))
+export const containerdFollowsK3s: Rule = {
+  checks: [check, ownConfig],
+  about: ['ends-flannel', 'starts-flannel'],
+  step: 'k3s-as-expected',
+  reads: ['k3s', 'containerd'],
+  when: ({ isIncident }) => !isIncident,
+  find(now, { effects, made }) {
+    const isBack = effects.has('starts-flannel')
+    const found = Object.values(now.nodes).flatMap((node) => {
+      // A file with flannel's own folders does not hinder its return.
+      const ofFiles = importFindings(node, (folder) => !isBack || !folder.includes('/rancher/k3s/'))
+      // While K3s starts, containerd may still have the former folders.
+      const isAsked = ofFiles.length === 0 && !isBack && made.length === 0
+      return [...templateFindings(node), ...ofFiles, ...(isAsked ? answerFindings(node) : [])]
+    })
+    return orFine(found, check, 'no template, and no file that containerd imports, names other folders')
+  },
+  reason:
+    'K3s changes the network by giving containerd other CNI folders. A template or an imported file that names folders wins over that, so new pods would get no network.',
+  remedy: 'Remove the CNI section from that file, and from what writes it. Then restart K3s.',
+  restsOn: { report: 'k3s#7999, k3s#9557', source: 'K3s v1.37.4, pkg/agent/templates/templates.go' },
+  examples: [
+    { fires: { 'a1.k3s': { containerdTemplate: true, templateKeepsCni: false } }, remedy: 'undo' },
+    { in: 'trial', fires: { 'a1.containerd.named': [{ file: '99-nvidia.toml', folder: '/cni' }] }, remedy: 'undo' },
+  ],
+}

@@ -2,6 +2,7 @@ import semver from 'semver'
 import { z } from 'zod'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, orFine } from '../../model/steps/finding.ts'
 import { effectiveFlags, type Flags, isFromVariable, isTruth } from './effective-flags.ts'
 import { asArguments, defaultConfig } from './flag-edits.ts'
@@ -24,10 +25,6 @@ export function onServers(facts: Facts): string {
   return first !== undefined && second === undefined ? `on ${first.name}` : 'on all servers'
 }
 
-/**
- * K3s compares most of these flags only when a server joins the cluster, and disable-kube-proxy never. So a difference
- * can stay unnoticed for long.
- */
 const sameOnAllServers = [
   'flannel-backend',
   'disable-network-policy',
@@ -40,8 +37,9 @@ const sameOnAllServers = [
   'disable-helm-controller',
 ]
 
+const same = about('k3s-flags-same', 'all servers have the same flags')
+
 export function serverFlagsAgree(facts: Facts): Finding[] {
-  const check = about('k3s-flags-same', 'all servers have the same flags')
   const servers = serversOf(facts)
   if (servers.length === 1) return []
   const found = sameOnAllServers.flatMap((key) => {
@@ -51,11 +49,11 @@ export function serverFlagsAgree(facts: Facts): Finding[] {
       return `${name}: ${flag ? `${flag.value} (${flag.from})` : 'not set'}`
     })
     return values.size > 1
-      ? [check.blocks(`${key} differs: ${where.join(', ')}`, 'set one value on all servers and restart K3s there')]
+      ? [same.blocks(`${key} differs: ${where.join(', ')}`, 'set one value on all servers and restart K3s there')]
       : []
   })
   const values = sameOnAllServers.map((key) => `${key}: ${servers[0]?.k3s.flags[key]?.value ?? 'not set'}`)
-  return orFine(found, check, values.join(', '))
+  return orFine(found, same, values.join(', '))
 }
 
 /** Flags that the move changes or depends on. Only servers have them. */
@@ -126,14 +124,12 @@ export const awaitsRestart = (facts: Facts, key: string, value: string): boolean
     return started !== null && k3s.flags[key]?.value === value && started[key]?.value !== value
   })
 
-/**
- * Each server runs with the flags that its files have now. An edit without a restart would take effect in the middle of
- * the move.
- */
+const applied = about('k3s-flags-applied', 'K3s runs with the flags in its files')
+
 export function flagsInForce(facts: Facts): Finding[] {
   return Object.values(facts.nodes).flatMap(({ name, unit, k3s: { flags } }) => {
     if (unit.role !== 'server') return []
-    const here = about('k3s-flags-applied', 'K3s runs with the flags in its files').on(name)
+    const here = applied.on(name)
     const started = flagsAtStart(facts, name)
     // If the run restarts K3s, `startsKnown` blocks.
     if (started === null)
@@ -157,28 +153,53 @@ export function flagsInForce(facts: Facts): Finding[] {
   })
 }
 
-/** With a server-only flag in its files an agent does not start again. */
-export function agentFlags(facts: Facts): Finding[] {
-  const check = about('k3s-flags-of-agents', 'agents have no server-only flags')
-  const found = Object.values(facts.nodes)
-    .filter((node) => node.unit.role === 'agent')
-    .flatMap(({ name, k3s }) =>
-      serverOnly.flatMap((key) => {
-        const flag = k3s.flags[key]
-        if (!flag || !k3s.files[flag.from]) return []
-        const detail = `${key} is set in ${flag.from} on the agent ${name}: K3s will not start again with it (k3s#3142)`
-        return [check.on(name).blocks(detail, `remove ${key} from that file`)]
-      }),
-    )
-  return orFine(found, check, 'yes')
+export const flagsSettled: Rule = {
+  checks: [same, applied],
+  about: ['edits-flags', 'writes-values', 'removes-leftovers'],
+  step: 'k3s-as-expected',
+  reads: ['unit', 'k3s', 'kube'],
+  onlyAtStart: true,
+  find: (now, { isIncident }) => [...serverFlagsAgree(now), ...(isIncident ? [] : flagsInForce(now))],
+  reason:
+    "A plan takes the cluster's network from the servers' files. K3s compares most of these flags only when a server joins, and `disable-kube-proxy` never, so a difference can stay unnoticed for long.",
+  remedy: 'Give all servers one value, and restart K3s there. Or undo the edit.',
+  restsOn: { report: 'k3s#5999', source: 'K3s v1.37.4, pkg/cluster/bootstrap.go' },
+  examples: [
+    { fires: { 's1.k3s.flags.service-cidr': { value: '10.99.0.0/16', from: 'config.yaml' } }, remedy: 'undo' },
+  ],
 }
 
-/**
- * Every flag that is set was looked at by somebody: a check judges it, or it does not concern the CNI.
- * @param accepted names that the inventory calls harmless
- */
+export const agentsStartAgain: Rule = {
+  checks: [about('k3s-flags-of-agents', 'agents have no server-only flags')],
+  about: ['restarts-k3s'],
+  step: 'k3s-as-expected',
+  reads: ['unit', 'k3s'],
+  when: ({ undone }) => undone.length === 0,
+  find: ({ nodes }, _run, check) =>
+    Object.values(nodes).flatMap(({ name, unit, k3s }) =>
+      serverOnly.flatMap((key) => {
+        const flag = k3s.flags[key]
+        if (unit.role !== 'agent' || !flag || !k3s.files[flag.from]) return []
+        const detail = `${key} is set in ${flag.from} on the agent ${name}: K3s will not start again with it (k3s#3142)`
+        return check.on(name).blocks(detail, `remove ${key} from that file`)
+      }),
+    ),
+  reason:
+    "An agent takes the network's flags from the servers. With one of them in its own files, it does not start again.",
+  remedy: 'Remove the flag from that file.',
+  restsOn: { report: 'k3s#3142' },
+  examples: [
+    {
+      fires: { 'a1.k3s.flags.flannel-backend': { value: 'none', from: '/etc/rancher/k3s/config.yaml' } },
+      remedy: 'undo',
+    },
+  ],
+}
+
+export const allKnown = about('k3s-flags-known', "all of K3s' flags are known to work with this move")
+
+/** @param accepted names that the inventory calls harmless */
 export function flagsSupported(facts: Facts, accepted: readonly string[]): Finding[] {
-  const check = about('k3s-flags-known', "all of K3s' flags are known to work with this move")
   const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
     const open = (k3s.otherFlags ?? []).filter((flag) => !accepted.includes(flag.name))
     // Flags with one reason are one cause: a server with a separate role has three.
@@ -186,13 +207,13 @@ export function flagsSupported(facts: Facts, accepted: readonly string[]): Findi
       const known = unsupported[flags[0]?.name ?? '']
       const which = flags.map((flag) => `${flag.name} (${flag.from})`).join(' with ')
       return known === undefined
-        ? check
+        ? allKnown
             .on(name)
             .unknown(
               `${which} is a flag that migrate does not know, so its effect on the network is unknown`,
               `look the flag up in K3s' documentation. If it does not affect the network, add it to the inventory under k3s.harmlessFlags`,
             )
-        : check
+        : allKnown
             .on(name)
             .blocks(
               `${which} is not supported: ${known.why}`,
@@ -201,16 +222,16 @@ export function flagsSupported(facts: Facts, accepted: readonly string[]): Findi
             )
     })
   })
-  return orFine(found, check, 'yes')
+  return orFine(found, allKnown, 'yes')
 }
 
-/** Flags that a run sets may be changed while K3s is stopped, so it must be certain before that they can. */
+export const writable = about('k3s-flags-writable', "K3s' flags can be changed")
+
 export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readonly<Record<string, string>>): Finding[] {
-  const check = about('k3s-flags-writable', "K3s' flags can be changed")
   const found = Object.values(facts.nodes)
     .filter(({ unit }) => unit.role === 'server')
     .flatMap(({ name, k3s }) => {
-      const here = check.on(name)
+      const here = writable.on(name)
       const wanted = wantedOn(name)
       const config = k3s.config ?? defaultConfig
       const inVariable = Object.keys(wanted).filter(
@@ -254,5 +275,5 @@ export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readon
         )
       })
     })
-  return orFine(found, check, 'yes')
+  return orFine(found, writable, 'yes')
 }

@@ -3,18 +3,15 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { about, orFine } from '../../model/steps/finding.ts'
 import { onServers, serversOf } from './flag-checks.ts'
 
-/**
- * Nothing uses or rewrites kube-router's rules. K3s' policy controller and a separate kube-router write them again
- * within minutes. When K3s' controller is switched off, it leaves its rules behind (k3s#7244).
- */
+export const routerUnused = about('kube-router-unused', "kube-router's rules are unused")
+
 export function controllerOff(facts: Facts): Finding[] {
-  const check = about('kube-router-unused', "kube-router's rules are unused")
   const enforcing = serversOf(facts).find(({ k3s }) => k3s.flags['disable-network-policy']?.value !== 'true')
   const controllers =
     enforcing === undefined
       ? []
       : [
-          check
+          routerUnused
             .on(enforcing.name)
             .blocks(
               'K3s runs its policy controller: these rules enforce your NetworkPolicies',
@@ -24,12 +21,12 @@ export function controllerOff(facts: Facts): Finding[] {
   const separate = facts.kube.pods
     .filter(({ name }) => name.startsWith('kube-router'))
     .map(({ namespace, name, node }) =>
-      check
+      routerUnused
         .on(node ?? undefined)
         .blocks(
           `the pod ${namespace}/${name} is a separate kube-router, which uses these rules`,
           'leave the rules, or uninstall that kube-router first',
         ),
     )
-  return orFine([...controllers, ...separate], check, `the policy controller is off ${onServers(facts)}`)
+  return orFine([...controllers, ...separate], routerUnused, `the policy controller is off ${onServers(facts)}`)
 }

@@ -88,11 +88,13 @@ export const addressKept: Rule = {
   about: ['restarts-k3s', 'restores-flags'],
   step: 'restart-harmless',
   reads: ['unit', 'k3s', 'network', 'kube'],
-  // A K3s that is down has nothing to lose by a restart.
-  find: (now) =>
-    Object.values(now.nodes).flatMap(
+  find: (now, { effects, made }) => [
+    // A K3s that is down has nothing to lose by a restart.
+    ...Object.values(now.nodes).flatMap(
       (node) => (isActive(node.unit) && !startFails(now, node) && addressChanges(now, node)) || [],
     ),
+    ...(made.length === 0 && effects.has('switches-pods') ? nodeIpSet(now) : []),
+  ],
   reason:
     'Without `node-ip`, K3s takes the address of `flannel-iface` at each start, or else the first one of the interface with the default route.',
   remedy: "Set `node-ip` to the Node's present address.",

@@ -41,14 +41,14 @@ export const virtualHolders = (facts: Facts): Map<string, string[]> =>
     ]),
   )
 
-const check = about('api-virtual-address', "the API's virtual address keeps working")
+export const virtualKept = about('api-virtual-address', "the API's virtual address keeps working")
 
 /** kube-vip can leave the address on its former leader (kube-vip#1385). With BGP, every server has it on purpose. */
 export const virtualAddressShared = (facts: Facts): Finding[] =>
   [...virtualHolders(facts)]
     .filter(([, holders]) => holders.length > 1)
     .map(([address, holders]) =>
-      check.warns(
+      virtualKept.warns(
         `${holders.join(' and ')} have the address ${address} at the same time. Clients may stay with a server whose K3s restarts`,
         `unless you announce that address with BGP, find the leader in the log of kube-vip or keepalived, and delete the address on the other servers with ip address del`,
       ),
@@ -63,8 +63,8 @@ export function virtualAddressKept(before: Facts, now: Facts): Finding[] {
       )
       .map(({ name }) => name)
     const where = `${address} is on ${holders.join(' and ') || 'no node'}`
-    if (holders.length === 1) return check.fine(where)
+    if (holders.length === 1) return virtualKept.fine(where)
     const level = holders.length > 0 && holders.length <= former.length ? 'warns' : 'blocks'
-    return check[level](where, 'read the log of kube-vip or keepalived')
+    return virtualKept[level](where, 'read the log of kube-vip or keepalived')
   })
 }

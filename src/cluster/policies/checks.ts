@@ -2,17 +2,14 @@ import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { type About, about, type Check, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
-import { isMigrated } from '../cilium/standing.ts'
+import { type About, about, type Check, firstFew, orFine } from '../../model/steps/finding.ts'
 import { managerText } from '../cilium/standing-checks.ts'
 import { mostListeners } from '../host/network.ts'
 import { rulesetNames } from '../netfilter/facts.ts'
 import { hasKubeRouterJump } from '../netfilter/kube-router.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { workloadTitle } from '../pods/workload.ts'
-import { hasPoliciesOff } from '../values/policies-off.ts'
 import { boundListeners } from './bound-listeners.ts'
-import { ruleName } from './cilium-rules.ts'
 import type { Reason } from './compare.ts'
 import type { Correction } from './correction.ts'
 import { afterMove, corrected } from './corrections.ts'
@@ -22,7 +19,7 @@ import { contestedIn } from './exceptions.ts'
 import { correctionsCanBeProtected } from './protection.ts'
 import { familiesOf, namesSome, placedRules } from './ranges.ts'
 import { podFinder } from './selectors.ts'
-import { evaluatorOf, type Policy, policiesOf } from './verdict.ts'
+import { evaluatorOf, type Policy } from './verdict.ts'
 import { onceSelecting, withoutPods } from './waiting.ts'
 
 /** Why kube-router and Cilium differ, and what to do where the run has no correction. docs/policies.md#differences */
@@ -213,68 +210,3 @@ export function pingUnderPolicies(facts: Facts): Finding {
 
 export const kubeRouterEnforces = ({ netfilter }: NodeFacts): boolean =>
   rulesetNames.some((ruleset) => hasKubeRouterJump(netfilter.rulesets[ruleset] ?? ''))
-
-/**
- * Whether policies are enforced today: `migrate verify` compares with this state. Without ipset K3s does not start its
- * policy controller and only logs that. Switched off, the controller leaves its
- * rules behind (k3s#7244).
- */
-export function policiesEnforcedNow(facts: Facts): Finding[] {
-  const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
-  const isOff = server?.k3s.flags['disable-network-policy']?.value === 'true'
-  const policies = facts.kube.policies.length
-  return Object.values(facts.nodes).map((node) => {
-    const { name, unit } = node
-    const here = about('policies-as-flags', "policies are enforced as K3s' flags say").on(name)
-    const hasRules = kubeRouterEnforces(node)
-    if (hasRules && !isOff) return here.fine('kube-router enforces the policies')
-    if (policies > 0)
-      return here.harms(
-        ['policies-enforced'],
-        `there are NetworkPolicies, but ${isOff ? "K3s' policy controller is off" : 'kube-router has no rules'}: they are not enforced today, and Cilium will enforce all of them`,
-        isOff
-          ? 'delete the policies that you do not want enforced. To list them: kubectl get networkpolicies -A'
-          : `find out why before you migrate. On ${name}: journalctl -u ${unit.name} | grep -i "network policy controller". A kernel without the module ip_set is a known cause`,
-      )
-    return hasRules
-      ? here.notes(
-          "K3s' policy controller is off, but its old rules are still there and still refuse connections (k3s#7244)",
-          'nothing to do: the migration removes these rules, and no policy forbids those connections',
-        )
-      : here.fine('there are no policies')
-  })
-}
-
-/** For a purge without a move. The rules that kube-router has left still protect the pods that are older than they are. */
-export function noPolicyOpensWithRules(facts: Facts): Finding[] {
-  const { nodes, kube } = facts
-  const ciliumEnforces = kube.cilium.config !== null && !hasPoliciesOff(facts)
-  if (ciliumEnforces && isMigrated(facts)) return []
-  const ofCilium = new Set(ciliumEnforces ? kube.cilium.endpoints.map(namespacedName) : [])
-  const withRules = Object.values(nodes).flatMap((node) => (kubeRouterEnforces(node) ? node.name : []))
-  const policies = kube.pods
-    .filter((pod) => withRules.includes(pod.node ?? '') && !ofCilium.has(namespacedName(pod)))
-    .flatMap((pod) => (['Ingress', 'Egress'] as const).flatMap((way) => policiesOf(kube.policies, pod, way)))
-  const names = [...new Set(policies.map(namespacedName))].sort()
-  if (names.length === 0) return []
-  return [
-    about('policies-stay-enforced', 'no NetworkPolicy depends on the old rules').harms(
-      namesOf('policy-opens', names),
-      `the old rules still refuse connections that these NetworkPolicies forbid, and afterwards K3s enforces none of them: ${firstFew(names)}`,
-      'to have them enforced, move to Cilium, which also removes the rules: migrate plan. Or delete the policies that you no longer need',
-    ),
-  ]
-}
-
-/** Policies of Cilium's own kinds outlive Cilium, and the next one enforces them. */
-export function noIdleCiliumPolicies({ kube: { cilium } }: Facts): Finding[] {
-  const names = [...new Set(cilium.rules?.map(ruleName))]
-  if (names.length === 0 || cilium.config !== null) return []
-  return [
-    about('cilium-policies', 'no policy needs Cilium').harms(
-      namesOf('cilium-policy-begins', names),
-      `nothing enforces these policies of Cilium's own kinds today, and Cilium will refuse what they forbid: ${firstFew(names)}`,
-      'save a copy of the policies that you do not want enforced, and delete them. To list them: kubectl get cnp,ccnp -A',
-    ),
-  ]
-}

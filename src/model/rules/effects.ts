@@ -39,6 +39,7 @@ export const effects = {
   'restarts-agents': "restarts Cilium's agents",
   'moves-addresses': 'gives LoadBalancer addresses to Cilium',
   'removes-cilium': 'removes a Cilium that carries pods',
+  'removes-leftovers': 'removes what Cilium has left on the nodes',
   'frees-stuck-objects': 'deletes stuck pods, or removes finalizers',
 
   'restores-flags': "restores K3s' former flags",
@@ -59,3 +60,17 @@ export const beginOutage: readonly Effect[] = ['stops-k3s', 'pauses-policies', '
 
 /** A target has all of these or nothing. So after a kill, one that still needs the change is judged like one that was not begun. */
 export const allOrNothing: readonly Effect[] = ['restarts-k3s', 'switches-pods', 'ends-trial', 'writes-values']
+
+/** Every run that changes the nodes' network has one of these. */
+export const changeNodes: readonly Effect[] = [
+  'backs-up-datastore',
+  'writes-values',
+  'switches-pods',
+  'edits-flags',
+  'removes-rules',
+  'removes-leftovers',
+]
+
+/** A run for a cluster that Cilium may have broken. */
+export const isRepair = ({ allEffects }: { allEffects: ReadonlySet<Effect> }): boolean =>
+  allEffects.has('removes-leftovers') || allEffects.has('repairs-routing')

@@ -1,13 +1,41 @@
 /** The steps of pre-flight, in their order. A plan has each step that has a rule about an effect of its runbook. */
 
 export const headings = {
+  'lifeboat-answers': {
+    title: 'At least one server answers, and Cilium is unhealthy',
+    why: 'This run needs only one server that answers. Other damage does not block it.',
+  },
+  'inventory-complete': {
+    title: 'The inventory and the cluster agree',
+    why: 'The run does not change a node that the inventory lacks.',
+  },
+  'cluster-whole': {
+    title: 'The cluster is healthy enough for this run',
+    why: "If something is broken already, you can't tell later whether the run broke it.",
+  },
+  'k3s-as-expected': {
+    title: 'K3s is set up as this runbook expects',
+    why: 'For each flag, the run edits the file whose value K3s uses.',
+  },
   'restart-harmless': {
     title: 'A restart of K3s changes nothing else',
     why: "K3s applies all that has changed since its last start. The trial can't show that, and no rollback undoes it.",
   },
+  'controller-off': {
+    title: "Nothing writes kube-router's rules now",
+    why: 'If kube-router still runs, its rules enforce your policies, and must stay.',
+  },
+  'api-found': {
+    title: 'Every node reaches the API',
+    why: 'Without the API no Cilium agent starts, and without a Cilium agent no pod starts.',
+  },
   'cilium-removable': {
     title: 'Cilium can be uninstalled',
     why: 'Only the tool that installed Cilium can uninstall it.',
+  },
+  'rule-sets': {
+    title: "migrate understands the nodes' firewall rules",
+    why: 'migrate leaves a rule that it does not understand in place, where it could block traffic.',
   },
   'ranges-free': {
     title: "Cilium's pod range and tunnel port are free, and the MTU fits",
@@ -16,6 +44,22 @@ export const headings = {
   'installer-ready': {
     title: 'Cilium can be installed',
     why: 'A problem here would otherwise stop the run half-way.',
+  },
+  'hosts-fit': {
+    title: 'The nodes have enough disk space, matching clocks and the needed programs',
+    why: 'A problem here would otherwise stop the run half-way.',
+  },
+  'kernels-fit': {
+    title: 'The kernels have what Cilium needs',
+    why: 'If a Cilium agent cannot load its eBPF programs, no pod can start on its node.',
+  },
+  'network-open': {
+    title: "The network between the nodes lets Cilium's traffic through",
+    why: "If a firewall blocks one of Cilium's ports, Cilium seems broken.",
+  },
+  'nobody-interferes': {
+    title: 'Nothing else changes the cluster during the run',
+    why: 'An upgrade or a GitOps tool in the middle of the run would undo or break the move.',
   },
   'writes-allowed': {
     title: 'The API accepts the writes of the run',
@@ -69,9 +113,29 @@ export const headings = {
     title: 'LoadBalancer addresses can move to Cilium',
     why: 'As soon as Cilium has an address pool, it takes over every LoadBalancer Service that has no loadBalancerClass.',
   },
+  'cni-dirs': {
+    title: 'K3s looks for CNI configurations in the same directory on every node',
+    why: "Cilium's chart has one directory for all nodes.",
+  },
+  'database-confirmed': {
+    title: 'You have backed up the external database',
+    why: 'migrate cannot back up an external database.',
+  },
+  'left-alone': {
+    title: 'List the stuck objects that this run leaves alone',
+    why: 'For each object, the list says why it is left alone, and what you can do instead.',
+  },
 } as const
 
 export type Heading = keyof typeof headings
 
 /** Runbook files may name these ids. Their rules stand under other steps. */
-export const emptyHeadings = ['clients-known', 'pods-unharmed', 'services-still-fit', 'stage-needs'] as const
+export const emptyHeadings = [
+  'api-answers',
+  'clients-known',
+  'control-plane-whole',
+  'flags-known',
+  'pods-unharmed',
+  'services-still-fit',
+  'stage-needs',
+] as const

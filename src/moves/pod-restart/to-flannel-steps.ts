@@ -26,6 +26,7 @@ export const toFlannelSteps = {
       title: "Remove Cilium's interfaces, rules, BPF programs and files",
       why: "Cilium's interfaces, rules and files stay after Cilium is uninstalled, and Cilium's tunnel keeps flannel from starting.",
       operation: bind(ciliumAbsent, () => undefined),
+      effects: ['removes-leftovers'],
       risk: 'pods on Cilium lose their network until they are recreated',
       timeoutMs: minutes(2),
       outage: { what: 'every connection of pods, until each is recreated', expectedMs: 120_000 },

@@ -5,33 +5,31 @@ import { clusterDevice } from '../../cluster/host/cluster-device.ts'
 import { commandOn } from '../../cluster/host/programs.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf, onEachNode } from '../../model/steps/finding.ts'
 
-/** Some virtual network cards corrupt the checksums of tunnelled TCP packets, while ping works. */
-export function checksumOffload(facts: Facts): Finding[] {
-  const check = about('network-card', 'the network card does not corrupt tunnelled packets')
-  const driverOf = onEachNode(facts, 'kernel', check, ({ drivers }, here, node) => {
+const card = about('network-card', 'the network card does not corrupt tunnelled packets')
+
+const faultyCards = (facts: Facts): Finding[] =>
+  onEachNode(facts, 'kernel', card, ({ drivers }, here, node) => {
     const device = clusterDevice(facts, node.name)?.name ?? ''
-    const driver = drivers[device]
-    return driver === 'vmxnet3'
+    return drivers[device] === 'vmxnet3'
       ? here.warns(
           `${device} is a vmxnet3 card. Some versions of its driver write wrong checksums into VXLAN packets (cilium#21801), and it is not known whether this one does`,
           `if TCP hangs while ping works, run: ${commandOn(node, 'ethtool')} -K ${device} tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off`,
         )
-      : here.fine(driver === undefined ? 'the network interface has no driver' : `the driver is ${driver}`)
+      : null
   })
-  // With the other backends, the card sees no VXLAN.
-  return [...(backendOf(facts) === 'vxlan' ? driverOf : []), ...flannelTuned(facts)]
-}
 
 /** The interface of Cilium that takes the place of flannel's. host-gw has none. */
 const successors = { vxlan: 'cilium_vxlan', 'wireguard-native': 'cilium_wg0', 'host-gw': null }
 
+const notTuned = about('flannel-device-settings', "no setting applies only to flannel's network interfaces")
+
 function flannelTuned(facts: Facts): Finding[] {
-  const check = about('flannel-device-settings', "no setting applies only to flannel's network interfaces")
   const successor = successors[backendOf(facts)]
   if (successor === null) return []
-  return onEachNode(facts, 'upkeep', check, ({ flannelTuning, flannelOffloads = [] }, here) => {
+  return onEachNode(facts, 'upkeep', notTuned, ({ flannelTuning, flannelOffloads = [] }, here) => {
     // A single node sends nothing through its tunnel.
     if (flannelOffloads.length > 0 && facts.kube.nodes.length > 1)
       return here.harms(
@@ -48,4 +46,21 @@ function flannelTuned(facts: Facts): Finding[] {
           `if Cilium's interface needs them too, do the same for ${successor} in that file`,
         )
   })
+}
+
+export const cardsCarryTunnel: Rule = {
+  checks: [notTuned, card],
+  accepts: {
+    'workaround-ends:FILE': "the offloads that this file sets for flannel's interface do not apply to Cilium's",
+  },
+  about: ['installs-cilium'],
+  step: 'kernels-fit',
+  reads: ['unit', 'k3s', 'host', 'network', 'kernel', 'upkeep', 'kube'],
+  // With the other backends, the card sees no VXLAN.
+  find: (now) => [...(backendOf(now) === 'vxlan' ? faultyCards(now) : []), ...flannelTuned(now)],
+  reason:
+    "Some virtual network cards corrupt the checksums of tunnelled TCP packets, while ping works. A workaround that names flannel's interface does not apply to Cilium's.",
+  remedy: "Do the same for Cilium's interface, in a way that acts as soon as it appears.",
+  restsOn: { report: 'cilium#21801' },
+  examples: [{ fires: { 'a1.upkeep.flannelOffloads': ['/etc/rc.local'] }, remedy: 'undo' }],
 }

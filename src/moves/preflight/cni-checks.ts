@@ -13,18 +13,32 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
 
-/** The folders for CNI files differ between K3s releases, and Cilium's chart knows only one. */
+const sameFolders = about('cni-folders', 'all nodes have their CNI files in the same folders')
+
 export function cniDirsAgree(facts: Facts): Finding[] {
-  const here = about('cni-folders', 'all nodes have their CNI files in the same folders')
   const places = Map.groupBy(Object.values(facts.nodes), ({ k3s: { cni } }) => `${cni.confDir} and ${cni.binDir}`)
-  if (places.size === 1) return [here.fine([...places.keys()].join())]
+  if (places.size === 1) return [sameFolders.fine([...places.keys()].join())]
   const listed = [...places].map(([place, nodes]) => `${place} on ${firstFew(nodes.map(({ name }) => name))}`)
   return [
-    here.blocks(
+    sameFolders.blocks(
       `the folders differ: ${listed.join('; ')}`,
       'install the same K3s release on all nodes. Or use --runbook k3s-flannel-to-cilium, which allows different folders',
     ),
   ]
+}
+
+export const cniFoldersAgree: Rule = {
+  checks: [sameFolders],
+  about: ['moves-node-by-node'],
+  step: 'cni-dirs',
+  reads: ['k3s'],
+  onlyAtStart: true,
+  find: cniDirsAgree,
+  reason:
+    "Beside flannel, Cilium writes into K3s' CNI folders. They differ between releases of K3s, and Cilium's chart has one for all nodes.",
+  remedy: 'Install the same release of K3s on all nodes, or use another runbook.',
+  restsOn: { source: 'Cilium v1.19.6, `cni.confPath` and `cni.binPath` in install/kubernetes/cilium/values.yaml' },
+  examples: [{ in: 'live', fires: { 'a1.k3s.cni.binDir': '/var/lib/rancher/k3s/data/current/bin' }, remedy: 'undo' }],
 }
 
 /** Those of K3s' own configuration, and Cilium's. */

@@ -7,23 +7,29 @@ import { flagsInForce, onServers } from '../../cluster/k3s/flag-checks.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { type About, about, firstFew, orFine } from '../../model/steps/finding.ts'
+
+const knownBackend = about('flannel-vxlan', "migrate supports flannel's backend")
 
 /** flannel says itself which backend it runs: a file of its own (flannel-conf) or a VPN can replace what the flag says. */
 export function backendKnown(facts: Facts, move: Move): Finding[] {
-  const check = about('flannel-vxlan', "migrate supports flannel's backend")
   const flag = Object.values(facts.nodes).find((node) => node.unit.role === 'server')?.k3s.flags['flannel-backend']
-  if (flag === undefined) return [check.unknown('no server has a flannel-backend', 'check the flags of the servers')]
+  if (flag === undefined)
+    return [knownBackend.unknown('no server has a flannel-backend', 'check the flags of the servers')]
   const kind = flag.value.split('=')[0] ?? ''
-  if (kind === 'none') return flannelOffByRun(facts, check)
+  if (kind === 'none') return flannelOffByRun(facts, knownBackend)
   const backend = backendNames.find((name) => name === flag.value)
   if (backend === undefined)
     return [
-      check.blocks(`flannel-backend is ${flag.value}, and migrate supports only ${backendNames.join(', ')}`, stay),
+      knownBackend.blocks(
+        `flannel-backend is ${flag.value}, and migrate supports only ${backendNames.join(', ')}`,
+        stay,
+      ),
     ]
   if (backend !== 'vxlan' && move.kind === 'restart')
     return [
-      check.blocks(
+      knownBackend.blocks(
         `flannel-backend is ${backend}, which migrate supports only if the pods keep their addresses`,
         inPlace,
       ),
@@ -31,7 +37,7 @@ export function backendKnown(facts: Facts, move: Move): Finding[] {
   const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
     const own = facts.kube.nodes.find((one) => one.name === name)?.annotations[backendAnnotation]
     const file = k3s.flags['flannel-conf']?.value
-    const here = check.on(name)
+    const here = knownBackend.on(name)
     // Such a file can also set the MTU, the port and a pre-shared key.
     if (file !== undefined && backend !== 'vxlan')
       return here.blocks(`flannel on ${name} reads ${file}, and that was never tested with ${backend}`, withoutFile)
@@ -43,19 +49,20 @@ export function backendKnown(facts: Facts, move: Move): Finding[] {
     )
   })
   const unusual = (backend === 'vxlan' && found.length === 0 ? unusualVxlan(facts) : []).map(({ node, what, fix }) =>
-    check
+    knownBackend
       .on(node)
       .blocks(`${what}. migrate can only restore flannel's routes through ${flannelVxlan}`, `${fix}. Or ${stay}`),
   )
-  return orFine([...found, ...unusual], check, `${backend} (${flag.from})`)
+  return orFine([...found, ...unusual], knownBackend, `${backend} (${flag.from})`)
 }
 
 const stay = 'stay with flannel'
 const inPlace = 'set cilium.podCidr in the inventory to keep'
 const withoutFile = `choose the backend only with flannel-backend, remove flannel-conf, and restart K3s. Or ${stay}`
 
+const ipv4First = about('ipv4-only', 'pods and Services have IPv4 addresses first')
+
 export function familiesKnown(facts: Facts, move: Move): Finding[] {
-  const check = about('ipv4-only', 'pods and Services have IPv4 addresses first')
   const ranges = Object.values(facts.nodes).flatMap(({ name, k3s }) =>
     ['cluster-cidr', 'service-cidr'].flatMap((key) => {
       const flag = k3s.flags[key]
@@ -63,10 +70,10 @@ export function familiesKnown(facts: Facts, move: Move): Finding[] {
     }),
   )
   const [any, first] = [ranges[0], ranges.find(({ value }) => value.split(',')[0]?.includes(':'))]
-  if (any === undefined) return [check.fine('yes')]
+  if (any === undefined) return [ipv4First.fine('yes')]
   if (first !== undefined)
     return [
-      check
+      ipv4First
         .on(first.name)
         .blocks(
           `${first.what}: Cilium's tunnel and migrate's safety checks need IPv4 as the first address family`,
@@ -75,19 +82,19 @@ export function familiesKnown(facts: Facts, move: Move): Finding[] {
     ]
   if (move.kind === 'restart')
     return [
-      check
+      ipv4First
         .on(any.name)
         .blocks(`${any.what}: migrate supports dual-stack only if the pods keep their addresses`, inPlace),
     ]
   const lacking = facts.kube.nodes.filter(({ internalIp6, podCidr6 }) => !internalIp6 || !podCidr6)
   if (lacking.length > 0)
     return [
-      check.blocks(
+      ipv4First.blocks(
         `${firstFew(lacking.map(({ name }) => name))} has no IPv6 address or pod range in Kubernetes`,
         'give K3s both addresses as node-ip. A node gets its ranges only when it joins',
       ),
     ]
-  return [check.fine(`dual-stack: pods keep ${ipv6PodRange(facts)} too`)]
+  return [ipv4First.fine(`dual-stack: pods keep ${ipv6PodRange(facts)} too`)]
 }
 
 /**
@@ -118,4 +125,18 @@ function flannelOffByRun(facts: Facts, here: About): Finding[] {
           'stay with this Cilium. To change only its routing: migrate plan --runbook routing-mode-change --to native',
         ),
   ]
+}
+
+export const flannelSupported: Rule = {
+  checks: [knownBackend, ipv4First],
+  about: ['switches-pods'],
+  step: 'k3s-as-expected',
+  reads: ['unit', 'k3s', 'kube', 'network'],
+  onlyAtStart: true,
+  find: (now, { inventory: { cilium } }) => [...backendKnown(now, cilium.move), ...familiesKnown(now, cilium.move)],
+  reason:
+    "`migrate` moves only from K3s' own flannel, with IPv4 as the first address family. [host-gw, WireGuard and dual-stack](../networks.md) need the move in place.",
+  remedy: 'Set `cilium.podCidr` to `keep`, or stay with flannel.',
+  restsOn: { own: "the keeper and the guards, which restore flannel's routes" },
+  examples: [{ fires: { 's1.k3s.flags.cluster-cidr.value': 'fd00:42::/56,10.42.0.0/16' }, remedy: 'undo' }],
 }

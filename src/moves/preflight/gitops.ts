@@ -81,7 +81,7 @@ export function jobsSkipped({ kube }: Facts): Finding[] {
 export const gitopsUndoesNothing: Rule = {
   checks: [check],
   about: ['suspends-cronjobs', 'installs-cilium'],
-  step: 'agents-can-start',
+  step: 'nobody-interferes',
   reads: ['kube', 'obstacles', 'installation', 'unit', 'k3s', 'handover'],
   onlyAtStart: true,
   find: (now, { effects }) =>
@@ -103,7 +103,7 @@ export const noJobSkipped: Rule = {
   checks: [jobsPaused],
   accepts: { 'job-skipped:NAMESPACE/NAME': 'this CronJob loses the Jobs whose deadline passes while it is suspended' },
   about: ['skips-jobs'],
-  step: 'agents-can-start',
+  step: 'nobody-interferes',
   reads: ['kube'],
   find: (now) => orFine(jobsSkipped(now), jobsPaused, 'no CronJob that the run suspends has a deadline'),
   reason:

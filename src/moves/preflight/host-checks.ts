@@ -5,34 +5,44 @@ import { workloadForKubectl } from '../../cluster/pods/workload.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, onEachNode, orFine, readAgain } from '../../model/steps/finding.ts'
 
 const usualDifferenceMs = 2_000
-/** An API server refuses a new pod's token if it was issued more than a minute in its future. */
 const maxDifferenceMs = 60_000
 
-/** Tokens and certificates depend on the clocks. */
-export function clocksAgree(facts: Facts): Finding[] {
-  const offsets = Object.values(facts.nodes).map((node) => node.host.clockOffsetMs)
-  const differenceMs = Math.max(...offsets) - Math.min(...offsets)
-  const here = about('clocks', "the nodes' clocks agree")
-  const found = `the clocks differ by ${duration(differenceMs)}`
-  if (differenceMs <= usualDifferenceMs) return [here.fine(found)]
-  const fix = 'synchronise them with chrony or systemd-timesyncd: tokens and certificates depend on the time'
-  return [differenceMs > maxDifferenceMs ? here.blocks(found, fix) : here.warns(found, fix)]
+export const clocksAgree: Rule = {
+  checks: [about('clocks', "the nodes' clocks agree")],
+  about: ['switches-pods'],
+  step: 'hosts-fit',
+  reads: ['host'],
+  onlyAtStart: true,
+  find({ nodes }, _run, here) {
+    const offsets = Object.values(nodes).map((node) => node.host.clockOffsetMs)
+    const differenceMs = Math.max(...offsets) - Math.min(...offsets)
+    const found = `the clocks differ by ${duration(differenceMs)}`
+    if (differenceMs <= usualDifferenceMs) return here.fine(found)
+    const fix = 'synchronise them with chrony or systemd-timesyncd: tokens and certificates depend on the time'
+    return differenceMs > maxDifferenceMs ? here.blocks(found, fix) : here.warns(found, fix)
+  },
+  reason:
+    "An API server refuses a new pod's token if it was issued more than a minute in its future. From 2 s on, this rule warns.",
+  remedy: 'Synchronise the clocks with chrony or systemd-timesyncd.',
+  restsOn: { own: "Cilium's pods, which get new tokens" },
+  examples: [{ fires: { 'a1.host.clockOffsetMs': 90_000 }, remedy: { 'a1.host.clockOffsetMs': 20 } }],
 }
 
 /** An estimate, for the layers both packed and unpacked. */
 const imagesBytes = 1280 * MiB
 
-/** Every node needs space for Cilium's images, and one server for the datastore's backup. Neither may make a kubelet evict pods. */
+const enoughSpace = about('disk-space', 'the disks have enough free space')
+
 export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] {
-  const check = about('disk-space', 'the disks have enough free space')
   const found = Object.values(facts.nodes).flatMap((node) => {
     const { name, host } = node
     const forBackup = name === lifeboat ? backupBytes(facts, name) : 0
     const neededBytes = imagesBytes + (forBackup ?? 0)
-    const here = check.on(name)
+    const here = enoughSpace.on(name)
     return [
       ...(forBackup === null
         ? [
@@ -53,32 +63,25 @@ export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] 
       }),
     ]
   })
-  return orFine(found, check, "there is space for Cilium's images and the datastore's backup")
+  return orFine(found, enoughSpace, "there is space for Cilium's images and the datastore's backup")
 }
 
-/** Every node knows the names of the others, without the cluster's own DNS. */
-export function namesResolve(facts: Facts): Finding[] {
-  const check = about('node-names', 'every node can resolve the names of all nodes')
-  const found = Object.values(facts.nodes).flatMap(({ name: node, host }) => {
-    const names = Object.keys(host.resolves).filter((name) => host.resolves[name] === null)
-    if (names.length === 0) return []
-    return check
-      .on(node)
-      .warns(
-        `${firstFew(names)} ${names.length === 1 ? 'does' : 'do'} not resolve`,
-        'if your programs use the names of nodes, add them to /etc/hosts. K3s and Cilium use addresses',
-      )
-  })
-  return orFine(found, check, 'all names resolve on all nodes')
+export const disksHaveRoom: Rule = {
+  checks: [enoughSpace],
+  about: ['installs-cilium'],
+  step: 'hosts-fit',
+  reads: ['unit', 'k3s', 'host', 'etcd', 'kube'],
+  onlyAtStart: true,
+  find: (now, { inventory }) => diskSpaceFree(now, inventory),
+  reason:
+    "Every node needs space for Cilium's images, and one server for the datastore's backup. Neither may make a kubelet evict pods.",
+  remedy: 'Free as much space as the finding says.',
+  restsOn: { own: 'the step images, and the backups' },
+  examples: [{ fires: { 'a1.host.disks.0.freeBytes': 1e9 }, remedy: 'undo' }],
 }
 
 const upgraders =
   /^(apt-daily-upgrade|dnf-automatic|dnf-automatic-install|dnf5-automatic|transactional-update|rpm-ostreed-automatic|update-engine|zincati|locksmithd|nixos-upgrade)\./
-
-/** An upgrade of systemd, the kernel or iptables would restart the network or the node during the run. */
-export function noAutomaticUpgrades(facts: Facts): Finding[] {
-  return [...upgradersInCluster(facts), ...upgradersOnNodes(facts)]
-}
 
 const noUpgrade = about('automatic-upgrades', 'no automatic upgrade can start during the run')
 
@@ -137,10 +140,10 @@ const configurationManagers = [
   'salt-minion.service',
 ]
 
-/** They write K3s' files, firewall rules or sysctls back, and may restart K3s. */
-export function filesLeftAlone(facts: Facts): Finding[] {
-  const check = about('configuration-manager', "no configuration manager writes the nodes' files during the run")
-  return onEachNode(facts, 'upkeep', check, ({ units }, here, { name }) => {
+const noManager = about('configuration-manager', "no configuration manager writes the nodes' files during the run")
+
+function filesLeftAlone(facts: Facts): Finding[] {
+  return onEachNode(facts, 'upkeep', noManager, ({ units }, here, { name }) => {
     if (configurationManagers.some((unit) => units[unit] === undefined))
       return here.unsure(`the saved facts of ${name} lack some configuration managers`, readAgain)
     const active = configurationManagers.filter((unit) => units[unit] === 'active')
@@ -153,15 +156,26 @@ export function filesLeftAlone(facts: Facts): Finding[] {
   })
 }
 
+export const nobodyInterferes: Rule = {
+  checks: [noUpgrade, noManager],
+  about: ['writes-values', 'edits-flags'],
+  step: 'nobody-interferes',
+  reads: ['upkeep', 'kube'],
+  onlyAtStart: true,
+  find: (now) => [...upgradersInCluster(now), ...upgradersOnNodes(now), ...filesLeftAlone(now)],
+  reason:
+    "An automatic upgrade can restart K3s, the network or a node in the middle of the run. A configuration manager can write K3s' files, firewall rules and sysctls back. This rule only warns.",
+  remedy: 'Stop that program until the run is done.',
+  restsOn: { own: "the steps that edit K3s' flags, and those that restart one node at a time" },
+  examples: [{ fires: { 'a1.upkeep.units': { 'puppet.service': 'active' } }, remedy: 'undo' }],
+}
+
 const settings = ['ManageForeignRoutes', 'ManageForeignRoutingPolicyRules']
 
-/**
- * When systemd-networkd restarts, it removes routes and rules that it did not make. Nodes became unreachable that way
- * (cilium#18706).
- */
-export function networkdKeepsRoutes(facts: Facts): Finding[] {
-  const check = about('networkd-routes', 'systemd-networkd does not remove routes of other programs')
-  return onEachNode(facts, 'upkeep', check, ({ networkd }, here, { host }) => {
+const routesKept = about('networkd-routes', 'systemd-networkd does not remove routes of other programs')
+
+function networkdKeepsRoutes(facts: Facts): Finding[] {
+  return onEachNode(facts, 'upkeep', routesKept, ({ networkd }, here, { host }) => {
     const state = host.services['systemd-networkd']
     if (state !== 'active') return here.fine(`systemd-networkd is ${state ?? 'not installed'}`)
     const managed = settings.filter((key) => !/^(no|false|0|off)$/i.test(networkd[key] ?? 'yes'))
@@ -174,10 +188,10 @@ export function networkdKeepsRoutes(facts: Facts): Finding[] {
   })
 }
 
-/** The script rewrites every iptables table, and with Cilium's interfaces in place that can cut the host off (k3s#7618). */
-export function killallUnused(facts: Facts): Finding[] {
-  const check = about('killall-called', 'nothing on the nodes calls k3s-killall.sh')
-  return onEachNode(facts, 'upkeep', check, ({ killing }, here) => {
+const noKillall = about('killall-called', 'nothing on the nodes calls k3s-killall.sh')
+
+function killallUnused(facts: Facts): Finding[] {
+  return onEachNode(facts, 'upkeep', noKillall, ({ killing }, here) => {
     if (killing === undefined) return null
     return killing.length === 0
       ? here.fine('no unit, script or cron job in the usual places calls k3s-killall.sh')
@@ -186,4 +200,24 @@ export function killallUnused(facts: Facts): Finding[] {
           "make that file remove Cilium's interfaces before it calls k3s-killall.sh: docs/after-the-move.md#stop-or-remove-a-node",
         )
   })
+}
+
+export const hostSparesCilium: Rule = {
+  checks: [routesKept, noKillall],
+  about: ['installs-cilium'],
+  step: 'nobody-interferes',
+  reads: ['upkeep', 'host'],
+  onlyAtStart: true,
+  find: (now) => [...networkdKeepsRoutes(now), ...killallUnused(now)],
+  reason:
+    'When systemd-networkd restarts, it removes the routes that it did not make. `k3s-killall.sh` rewrites every iptables table. With Cilium, both have cut nodes off the network. This rule only warns.',
+  remedy:
+    "Set networkd's `ManageForeign*` settings to `no`. [Remove Cilium's interfaces](../after-the-move.md#stop-or-remove-a-node) before that script runs.",
+  restsOn: { report: 'cilium#18706, k3s#7618' },
+  examples: [
+    {
+      fires: { 'a1.host.services.systemd-networkd': 'active' },
+      remedy: { 'a1.upkeep.networkd': { ManageForeignRoutes: 'no', ManageForeignRoutingPolicyRules: 'no' } },
+    },
+  ],
 }

@@ -26,11 +26,11 @@ import { about, firstFew, orFine } from '../../model/steps/finding.ts'
 const kubernetesChain = /^(KUBE-|CNI-|FLANNEL-|CILIUM_)/
 export const isKubernetesChain = (name: string): boolean => kubernetesChain.test(name)
 const kubernetesChainLine = /^:KUBE-|^:FLANNEL-|^:CNI-/m
-const kubernetesText = /kube-router|flanneld|KUBE-|CNI-HOSTPORT|cilium/i
+const kubernetesText = /kube-router|flanneld|KUBE-|CNI-HOSTPORT|cilium|cni-migrate/i
 /** Rules of old flannel versions, which have no comment. */
 const oldFlannelRule = /^-A (FORWARD|POSTROUTING) (! )?-[sd] \S+ ((! )?-d \S+ )?-j (ACCEPT|RETURN|MASQUERADE)/
 
-/** Whether a rule is neither from Kubernetes nor from its network. */
+/** Whether a rule is neither from Kubernetes, nor from its network, nor from migrate. */
 export const isForeign = ({ chain, text }: Rule): boolean =>
   !kubernetesChain.test(chain) && !kubernetesText.test(text) && !oldFlannelRule.test(text)
 
@@ -86,10 +86,8 @@ const onlyAccept = 'They only accept, and a port that pods would lose has a find
 const ofNft = (rules: readonly string[]): string =>
   `nftables has rules for flannel's pods, which will not apply to Cilium's: ${firstFew(rules)}`
 
-/**
- * Rules that someone wrote for flannel's interfaces or today's pod range have no effect on Cilium's. And if FORWARD drops by default, packets may depend on
- * kube-router's ACCEPT rules, which are removed (k3s#7203).
- */
+export const independent = about('foreign-rules', 'other firewall rules do not depend on flannel or kube-router')
+
 export function foreignRules(facts: Facts, move: Move): Finding[] {
   const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
   const clusterCidrs = (server?.k3s.flags['cluster-cidr']?.value ?? '').split(',').filter((cidr) => cidr !== '')
@@ -99,10 +97,9 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
   const [podRanges, backend] = [ciliumPodRanges(facts, move), backendOf(facts)]
   const goesAway = isKept ? [flannelBridge, backends[backend].links?.[0] ?? []].flat().join(' or ') : ranges
   const interfaces = `lxc+, cilium_host${backend === 'host-gw' ? '' : ' and cilium_vxlan'}`
-  const check = about('foreign-rules', 'other firewall rules do not depend on flannel or kube-router')
   const found = Object.values(facts.nodes).flatMap((node) => {
     const { name, netfilter } = node
-    const here = check.on(name)
+    const here = independent.on(name)
     const stopping = rulesStoppingPods(facts, node)
     const native = nftRulesForFlannel(node, isKept ? [] : clusterCidrs, podRanges)
     return [
@@ -172,26 +169,23 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
       ...(native.spare.length === 0 ? [] : [here.notes(`${ofNft(native.spare)}. ${onlyAccept}`)]),
     ]
   })
-  return orFine(found, check, `no other rule names ${goesAway}, and Kubernetes' FORWARD accepts by default`)
+  return orFine(found, independent, `no other rule names ${goesAway}, and Kubernetes' FORWARD accepts by default`)
 }
 
-/**
- * iptables cannot print or restore rules that nft itself added to its tables: `ip saddr @blocked drop` would come back as
- * `drop`, for everyone. The guards and the rollback restore these tables.
- */
+export const restorable = about('iptables-restorable', "iptables' tables have only rules that iptables can restore")
+
 export function rulesOfIptablesOnly(facts: Facts): Finding[] {
-  const check = about('iptables-restorable', "iptables' tables have only rules that iptables can restore")
   const found = Object.values(facts.nodes).flatMap(({ name, netfilter: { nativeRules = [] } }) =>
     nativeRules.length === 0
       ? []
-      : check
+      : restorable
           .on(name)
           .blocks(
             `on ${name}, nft has added rules to iptables' tables. iptables would restore these rules without their conditions: ${firstFew(nativeRules)}`,
             'move these rules into a table of their own, such as "nft add table inet mine"; migrate never touches such a table',
           ),
   )
-  return orFine(found, check, 'yes')
+  return orFine(found, restorable, 'yes')
 }
 
 /** The first rule set of a source's family whose INPUT denies by default. */
@@ -242,12 +236,13 @@ function rulesFrom(table: Table, first: string): Rule[] {
   return [...names].flatMap((name) => rules.get(name) ?? [])
 }
 
-/** Rules in the nft and the legacy backend both apply, but each program sees only one. */
+export const oneBackend = about('iptables-backend', 'only one iptables backend is in use')
+
 export function oneIptablesBackend(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map((node) => {
     const { name, netfilter, host } = node
     const saver = (backend: string) => commandOn(node, `iptables-${backend}-save`)
-    const here = about('iptables-backend', 'only one iptables backend is in use').on(name)
+    const here = oneBackend.on(name)
     const used = rulesetNames.filter((ruleset) => kubernetesChainLine.test(netfilter.rulesets[ruleset] ?? ''))
     const [backend, second] = new Set(used.map((ruleset) => ruleset.split('-')[1]))
     if (second !== undefined)

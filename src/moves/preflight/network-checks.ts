@@ -12,7 +12,9 @@ import { tunnelPortOf, valuesAsked } from '../../cluster/values/ports.ts'
 import type { Finding, NodeCommand } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { type About, about, firstFew, onEachNode, readAgain, withCommands } from '../../model/steps/finding.ts'
+import type { Rule } from '../../model/rules/rule.ts'
+import { about, firstFew, onEachNode, readAgain, withCommands } from '../../model/steps/finding.ts'
+import { pathsOfValues } from '../../traffic/probes/node-paths.ts'
 import { anyOther, portsOfK3s } from './pods-accepted.ts'
 import { otherTunnelEnds } from './uplink.ts'
 
@@ -22,11 +24,14 @@ function openingToNodes(facts: Facts, node: NodeFacts, port: Omit<Listener, 'wha
   return howToOpen(node, nodeAddresses(facts), [port], refusals, link ?? clusterDevice(facts, node.name)?.name)
 }
 
+export const allowsPods = about('firewall-pods', "the firewall allows Cilium's pods")
+
+export const notReloaded = about('firewall-reload', 'no firewall is reloaded during the run')
+
 /** A firewall may allow flannel's pod range, as K3s' documentation says, and not Cilium's. Ports between nodes: see portsOpen. */
 export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
-  const check = about('firewall-pods', "the firewall allows Cilium's pods")
   const ranges = ciliumPodRanges(facts, cilium.move)
-  return onEachNode(facts, 'firewall', check, ({ ufw, firewalld, silent }, here, node) => {
+  return onEachNode(facts, 'firewall', allowsPods, ({ ufw, firewalld, silent }, here, node) => {
     if (silent.length > 0)
       return here.unknown(
         `${silent.join(' and ')} is active, but did not list its rules`,
@@ -41,7 +46,7 @@ export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
     // firewalld forwards only the packets of pods that it trusts.
     const needed = firewalld && isTrusted ? [anyOther] : portsOfK3s(node)
     const allows = (range: string) => needed.every((port) => isOpen(range, port))
-    const reload = about('firewall-reload', 'no firewall is reloaded during the run')
+    const reload = notReloaded
       .on(node.name)
       .warns(
         `${active} is active. A reload of the firewall deletes or reorders the rules of Cilium and kube-proxy`,
@@ -74,6 +79,8 @@ export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
   })
 }
 
+const ports = about('ports-open', 'the ports between the nodes are open')
+
 type Path = NonNullable<Facts['paths']>[number]
 
 const nameOf = ({ protocol, port }: Path) => (protocol === 'icmp' ? 'ICMP echo' : `${port}/${protocol}`)
@@ -90,15 +97,14 @@ function verdictOn(facts: Facts, { from, to, port, protocol }: Path): Verdict {
   return firewallVerdict(facts.nodes[to], { source, port, protocol, device: clusterDevice(facts, to)?.name })
 }
 
-function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
+function judge(paths: readonly Path[], facts: Facts): Finding[] {
   const [first] = paths
   if (!first) return []
-  const here = about('ports-open', `${nameOf(first)} is open between the nodes (${what})`)
   const ends = ({ from, to }: Path) => `${from} to ${to}`
   const open = `allow ${nameOf(first)} from the other nodes, on every node and in every firewall between them`
-  const worst = isVital(first) ? here.unknown : here.unsure
+  const worst = isVital(first) ? ports.unknown : ports.unsure
   const failed = paths.filter((path) => !isThrough(path))
-  const { port, protocol } = first
+  const { port, protocol, what } = first
   const opening = (node: NodeFacts): NodeCommand[] => {
     const own = failed.filter(({ to }) => to === node.name)
     if (protocol === 'icmp' || own.length === 0) return []
@@ -114,7 +120,7 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
     ({ outcome }) => (outcome === 'not-tried' ? 'untried' : 'closed'),
   )
   const findings = [...closing].map(([node, commands]) => {
-    const found = here.on(node)[isVital(first) ? 'blocks' : 'warns']
+    const found = ports.on(node)[isVital(first) ? 'blocks' : 'warns']
     return withCommands(
       found(`the node's own firewall closes ${nameOf(first)}`, `allow ${nameOf(first)} from the nodes`),
       commands,
@@ -122,30 +128,24 @@ function judge(what: string, paths: readonly Path[], facts: Facts): Finding[] {
   })
   if (closed.length > 0) {
     const found = `${closed.length} of ${paths.length} connections to ${nameOf(first)} failed: ${firstFew(closed.map((path) => `${ends(path)} (${path.outcome})`))}`
-    findings.push(isVital(first) ? here.blocks(found, open) : here.warns(found, open))
+    findings.push(isVital(first) ? ports.blocks(found, open) : ports.warns(found, open))
   }
   for (const [why, those] of Map.groupBy(untried, (path) => path.why ?? '')) {
     const found = `${nameOf(first)} was not tested: ${firstFew(those.map(ends))}: ${why}`
-    findings.push(otherEvidence(here, first, found, those, facts) ?? worst(found, open))
+    findings.push(otherEvidence(first, found, those, facts) ?? worst(found, open))
   }
-  return findings.length > 0 ? findings : [here.fine(`all ${paths.length} connections worked`)]
+  return findings.length > 0 ? findings : [ports.fine(`all ${paths.length} connections to ${nameOf(first)} worked`)]
 }
 
 /** For a port that could not be tried: a tunnel that uses it today, or the nodes' firewall rules. */
-function otherEvidence(
-  here: About,
-  { protocol, port }: Path,
-  found: string,
-  those: readonly Path[],
-  facts: Facts,
-): Finding | null {
+function otherEvidence({ protocol, port }: Path, found: string, those: readonly Path[], facts: Facts): Finding | null {
   const carries = (link: string) => protocol === 'udp' && those.every(({ to }) => usesPort(facts, to, link, port))
-  if (carries(flannelVxlan)) return here.fine('flannel uses this port today')
-  if (carries('cilium_vxlan')) return here.fine("Cilium's tunnel uses this port already")
+  if (carries(flannelVxlan)) return ports.fine(`flannel uses ${port}/udp today`)
+  if (carries('cilium_vxlan')) return ports.fine(`Cilium uses ${port}/udp already`)
   if (protocol === 'icmp') return null
   const byRules = those.map((path) => verdictOn(facts, path))
   return byRules.every((verdict) => verdict === 'open')
-    ? here.unsure(
+    ? ports.unsure(
         `${found}. The nodes' own firewalls allow this port`,
         'if there is a firewall between the nodes, make sure that it allows this port',
       )
@@ -157,14 +157,15 @@ const usesPort = (facts: Facts, node: string, name: string, port: number) =>
 
 /** Every port between the nodes that K3s uses and Cilium will use. Each was tried. */
 export function portsOpen(facts: Facts, ofValues: readonly Path[] = []): Finding[] {
-  const check = about('ports-open', 'the ports between the nodes are open')
-  if (Object.keys(facts.nodes).length === 1) return [check.fine('there is only one node')]
+  if (Object.keys(facts.nodes).length === 1) return [ports.fine('there is only one node')]
   // sameUplink blocks with the true reason: these paths were never meant to work.
   if (otherTunnelEnds(facts).length > 0) return []
-  if (facts.paths === undefined) return [check.unknown('the saved facts lack "paths"', readAgain)]
+  if (facts.paths === undefined) return [ports.unknown('the saved facts lack "paths"', readAgain)]
   const among = [...new Set([...facts.paths, ...ofValues])].filter(({ to }) => facts.nodes[to] !== undefined)
   const groups = Map.groupBy(among, (path) => `${path.what} ${path.protocol} ${path.port}`)
-  return [...groups.values()].flatMap((paths) => judge(paths[0]?.what ?? '', paths, facts))
+  return [...groups.values()].flatMap((paths) =>
+    judge(paths, facts).map((one) => ({ ...one, detail: `${paths[0]?.what}: ${one.detail}` })),
+  )
 }
 
 /**
@@ -179,7 +180,6 @@ export function tunnelOpenInWireguard(facts: Facts, { cilium }: Inventory): Find
   const device = wireguardLink
   const tunnel = { port, protocol: 'udp', isTunnel: true } as const
   return Object.values(facts.nodes).flatMap((node) => {
-    const here = about('ports-open', `${port}/udp is open on cilium_wg0 (Cilium's tunnel)`).on(node.name)
     const isClosed =
       facts.kube.nodes.some(
         ({ name, internalIp: source }) =>
@@ -187,29 +187,66 @@ export function tunnelOpenInWireguard(facts: Facts, { cilium }: Inventory): Find
       ) || otherNodesRefused(facts, node, firewallOf(node), tunnel, device).length > 0
     if (!isClosed) return []
     return withCommands(
-      here.blocks("the node's own firewall closes this port", `allow ${port}/udp from the nodes on ${device}`),
+      ports
+        .on(node.name)
+        .blocks(
+          `Cilium's tunnel: the node's own firewall closes ${port}/udp on ${device}`,
+          `allow ${port}/udp from the nodes on ${device}`,
+        ),
       openingToNodes(facts, node, tunnel, device),
     )
   })
 }
 
-/**
- * Cilium marks a tunnel's packets with the pod's identity. One identity in 256 then looks like Tailscale's own mark, whose packets
- * must leave outside the VPN.
- */
-export function tunnelStaysInTailscale(facts: Facts): Finding[] {
-  if (Object.keys(facts.nodes).length === 1) return []
-  return Object.values(facts.nodes).flatMap(({ name, network: { rules } }) => {
-    const first = (pattern: RegExp) => Number.parseInt(rules.find((rule) => pattern.test(rule)) ?? '', 10)
-    const bypass = first(/ fwmark 0x80000\/0xff0000 /)
-    if (Number.isNaN(bypass) || !clusterDevice(facts, name)?.name.startsWith('tailscale')) return []
-    const here = about('tailscale-tunnel', "Cilium's tunnel stays inside Tailscale").on(name)
-    return first(/ fwmark 0x400\/0xf00 lookup 52\b/) < bypass
-      ? here.fine('a routing rule keeps the tunnel inside Tailscale')
-      : here.harms(
-          [`tunnel-leaves-vpn:${name}`],
-          "about one workload in 256 gets a packet mark that Tailscale uses too. The pods of a workload with that mark can't reach other nodes (cilium#36104)",
-          `on ${name}, now and at every boot: ip rule add fwmark 0x400/0xf00 lookup 52 priority ${Math.min(bypass - 1, 5199)}`,
-        )
-  })
+export const portsAreOpen: Rule = {
+  checks: [ports],
+  about: ['installs-cilium'],
+  step: 'network-open',
+  reads: ['paths', 'unit', 'k3s', 'host', 'network', 'netfilter', 'firewall', 'etcd', 'kube'],
+  onlyAtStart: true,
+  find: (now, { inventory }) => [
+    ...portsOpen(now, pathsOfValues(now, inventory.cilium)),
+    ...tunnelOpenInWireguard(now, inventory),
+  ],
+  reason:
+    'Each node tries [the ports that K3s uses and Cilium will use](../firewalls.md#ports) on the others. If only a health check or Hubble is blocked, this rule warns.',
+  remedy: 'Allow the port from the other nodes, on every node and in every firewall between them.',
+  restsOn: { source: 'Cilium v1.19.6, Documentation/operations/system_requirements.rst' },
+  examples: [{ fires: { 'paths.0.outcome': 'lost' }, remedy: 'undo' }],
+}
+
+export const tunnelStaysInTailscale: Rule = {
+  checks: [about('tailscale-tunnel', "Cilium's tunnel stays inside Tailscale")],
+  accepts: { 'tunnel-leaves-vpn:NODE': "about one workload in 256 on that node can't reach other nodes" },
+  about: ['switches-pods'],
+  step: 'network-open',
+  reads: ['host', 'network', 'kube'],
+  when: ({ inventory }) => inventory.nodes.length > 1,
+  find: (now, _run, check) =>
+    Object.values(now.nodes).flatMap(({ name, network: { rules } }) => {
+      const first = (pattern: RegExp) => Number.parseInt(rules.find((rule) => pattern.test(rule)) ?? '', 10)
+      const bypass = first(/ fwmark 0x80000\/0xff0000 /)
+      if (Number.isNaN(bypass) || !clusterDevice(now, name)?.name.startsWith('tailscale')) return []
+      const here = check.on(name)
+      return first(/ fwmark 0x400\/0xf00 lookup 52\b/) < bypass
+        ? here.fine('a routing rule keeps the tunnel inside Tailscale')
+        : here.harms(
+            [`tunnel-leaves-vpn:${name}`],
+            "about one workload in 256 gets a packet mark that Tailscale uses too. The pods of a workload with that mark can't reach other nodes (cilium#36104)",
+            `on ${name}, now and at every boot: ip rule add fwmark 0x400/0xf00 lookup 52 priority ${Math.min(bypass - 1, 5199)}`,
+          )
+    }),
+  reason:
+    "Cilium marks a tunnel's packets with the pod's identity. One identity in 256 then looks like Tailscale's own mark, whose packets leave outside the VPN.",
+  remedy: "Add a routing rule for Cilium's mark before Tailscale's, now and at every boot.",
+  restsOn: { report: 'cilium#36104' },
+  examples: [
+    {
+      fires: {
+        'a1.network.links.1.name': 'tailscale0',
+        'a1.network.rules+': '5210: from all fwmark 0x80000/0xff0000 lookup main',
+      },
+      remedy: { 'a1.network.rules+': '5199: from all fwmark 0x400/0xf00 lookup 52' },
+    },
+  ],
 }

@@ -18,12 +18,12 @@ import { portsOfValues } from '../../cluster/values/ports.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
+import { isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine, withCommands } from '../../model/steps/finding.ts'
+import { about, firstFew, orFine, withAccepted, withCommands } from '../../model/steps/finding.ts'
 import { denyingInput } from './netfilter-checks.ts'
 
-const check = about('own-rules-accept', "the nodes' own rules accept packets of Cilium's pods")
+export const acceptsPods = about('own-rules-accept', "the nodes' own rules accept packets of Cilium's pods")
 
 const tcp = (port: number): OwnPort => ({ protocol: 'tcp', port })
 /** The API and the kubelet. */
@@ -53,7 +53,7 @@ interface Settings {
 }
 
 function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNodeRules, { accepted, coming }: Settings) {
-  const here = check.on(node.name)
+  const here = acceptsPods.on(node.name)
   const isRefused = (port: OwnPort) => rules.refusals(port).length > 0
   const isLost = (port: OwnPort) => isRefused(port) && rules.isOpenToday(port)
   const { tcpListeners } = node.network
@@ -69,6 +69,15 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNode
     )
   const loss = (what: string, ports: readonly OwnPort[]) =>
     `pods on ${node.name} would lose access to ${what}. Only a rule of kube-router, or one for flannel's pods, lets them in today. These rules of yours will refuse them: ${refusingRules(ports, rules)}`
+  const harm = (ports: readonly OwnPort[], fix: string) =>
+    withAccepted(
+      here.harms(
+        ports.map((port) => lossName(port, range)),
+        loss(`${portsText(ports)} of their own node`, ports),
+        fix,
+      ),
+      accepted,
+    )
 
   const denying = denyingInput(node, range)
   const needed = denying === undefined ? [] : portsOfK3s(node).filter(isRefused)
@@ -86,8 +95,7 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNode
   }
   if (lost.length > 0) {
     const ports = [...lost, ...later]
-    const fix = `${allow(ports)}. If no pod needs these ports, ${howToAccept(lost.map((port) => lossName(port, range)))}`
-    found.push(opening(here.blocks(loss(`${portsText(lost)} of their own node`, lost), fix), ports))
+    found.push(opening(harm(lost, allow(ports)), ports))
   }
   if (found.length > 0) return found
   const others = () => loss('the ports of their own node that your rules do not open', [anyOther])
@@ -95,7 +103,7 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNode
     const names = rules.refusals(anyOther).map(({ rule }) => ruleName(rule.text))
     return opening(here.harms(names, others(), allow([])), [])
   }
-  if (given.length > 0) return here.notes(`${loss(`${portsText(given)} of their own node`, given)} (accepted)`)
+  if (given.length > 0) return harm(given, allow(given))
   if (later.length > 0)
     return opening(
       here.warns(`pods on ${node.name} would not reach ${portsText(later)} of their own node`, allow(later)),
@@ -124,7 +132,7 @@ export function nodesAcceptPods(facts: Facts, { cilium, accept }: Inventory): Fi
       }),
     )
   })
-  return orFine(found, check, 'no rule was found that would newly refuse the pods')
+  return orFine(found, acceptsPods, 'no rule was found that would newly refuse the pods')
 }
 
 const sshPort = 22
@@ -148,7 +156,7 @@ export function nodesAcceptRoutedPods(now: Facts, move: Move, planned: Facts): F
       const rules = otherNodeRules(facts, node, firewall, range)
       const lost = ports.filter((port) => rules.refusals(port).length > 0)
       if (lost.length === 0) return []
-      const harm = check.on(node.name).harms(
+      const harm = acceptsPods.on(node.name).harms(
         lost.map((port) => lossName(port, range)),
         `pods of other nodes would lose access to ${portsText(lost)} of ${node.name}. Today they arrive with their node's address. With native routing they arrive with their own, which these rules of yours refuse: ${refusingRules(lost, rules)}`,
         `allow ${range} at ${portsText(lost, lost.length)}`,

@@ -1,4 +1,4 @@
-/** flannel can use another address or device than the node's own. Cilium always sends to the node's address. Pure. */
+/** The interface on which the pods' traffic travels between the nodes. Pure. */
 
 import { flannelAnnotations } from '../../cluster/flannel/names.ts'
 import { backendOf, flannelAddress, ipv6PodRange } from '../../cluster/flannel/network.ts'
@@ -8,6 +8,7 @@ import { defaultConfig } from '../../cluster/k3s/flag-edits.ts'
 import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, orFine } from '../../model/steps/finding.ts'
 
 const check = about('pod-traffic-path', 'pod traffic keeps its route between the nodes')
@@ -134,4 +135,18 @@ export function sameUplink(facts: Facts): Finding[] {
   const detours = found.filter((one) => 'node' in one)
   const others = found.filter((one) => 'level' in one)
   return orFine([...others, ...byAddresses(facts, detours)], check, "flannel uses the interface of each node's address")
+}
+
+export const podTrafficKeepsPath: Rule = {
+  checks: [check],
+  about: ['switches-pods'],
+  step: 'network-open',
+  reads: ['unit', 'k3s', 'host', 'network', 'etcd', 'kube'],
+  onlyAtStart: true,
+  find: sameUplink,
+  reason:
+    "flannel can use another address or interface than the node's own. Cilium always sends to the node's InternalIP, over a network that may be slower, unencrypted or closed.",
+  remedy: "Let flannel and the node's address use one network first, with `node-ip` or `flannel-iface`.",
+  restsOn: { source: 'K3s v1.37.4, pkg/agent/flannel/flannel.go' },
+  examples: [{ fires: { 'kube.nodes.0.annotations': { [overwriteAnnotation]: '203.0.113.9' } }, remedy: 'undo' }],
 }

@@ -1,7 +1,7 @@
 /** What an agent needs to start must not need Cilium. Pure. */
 
 import ipaddr from 'ipaddr.js'
-import { localApi as apiReached } from '../../cluster/k3s/checks.ts'
+import { localApi as apiReached } from '../../cluster/k3s/api-checks.ts'
 import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
 import { virtualApiAddresses } from '../../cluster/k3s/virtual-address.ts'

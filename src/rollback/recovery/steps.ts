@@ -1,12 +1,9 @@
-import { lifeboatAnswers, nodesAnswer, silentNodes } from '../../changes/guard/checks.ts'
+import { nodesAnswer } from '../../changes/guard/checks.ts'
 import { formerGuardsEnded } from '../../changes/guard/former-guards.ts'
-import { managerPaused, manifestKeptAway } from '../../changes/release/ownership.ts'
-import { ciliumFails } from '../../cluster/cilium/agent-checks.ts'
+import { manifestKeptAway } from '../../changes/release/ownership.ts'
 import { agentErrors } from '../../cluster/cilium/agent-logs.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
-import { noMoveInPlace } from '../../cluster/cilium/standing-checks.ts'
-import { k3sRunning } from '../../cluster/k3s/checks.ts'
-import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
+import { clusterHealthy, k3sRunning } from '../../cluster/k3s/cluster-health.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { bind, CLUSTER } from '../../engine/model.ts'
 import { awaiting } from '../../engine/patience.ts'
@@ -19,7 +16,7 @@ import {
   withOptions,
 } from '../../model/steps/declare.ts'
 import { about } from '../../model/steps/finding.ts'
-import { minutes, onCluster, onNodes, preflightGate } from '../../model/steps/step.ts'
+import { minutes, onCluster, onNodes } from '../../model/steps/step.ts'
 import { sandboxesElsewhere } from '../../moves/pod-restart/to-flannel.ts'
 import { podsCanRestart } from '../../moves/preflight/pod-checks.ts'
 import { volumesKeepWorking } from '../../moves/preflight/volume-checks.ts'
@@ -38,22 +35,6 @@ export function unsettled({ inventory, facts }: PlanningContext): string[] {
 }
 
 export const recoverySteps = {
-  'lifeboat-answers': ({ inventory }) =>
-    preflightGate({
-      title: 'At least one server answers, and Cilium is unhealthy',
-      why: 'This run needs only one server that answers. Other damage does not block it.',
-      reads: [],
-      check: (facts) => [
-        ...lifeboatAnswers(facts, inventory),
-        ...silentNodes(facts),
-        ciliumFails(facts),
-        ...noMoveInPlace(facts),
-        // In this incident the API comes and goes, and nothing may wait for a second reading.
-        ...(facts.installation?.error ? [] : managerPaused(facts, 'remove')),
-        ...k3sRunning(facts).map((one) => (one.level === 'blocks' ? { ...one, level: 'warns' as const } : one)),
-      ],
-    }),
-
   'cilium-agents': {
     ...onCluster,
     title: "Remove Cilium's agents as soon as the API answers",

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { clusterDevice } from '../../../src/cluster/host/cluster-device.ts'
 import { mtuFits } from '../../../src/cluster/values/mtu-checks.ts'
-import { noAutomaticUpgrades } from '../../../src/moves/preflight/host-checks.ts'
+import { nobodyInterferes } from '../../../src/moves/preflight/host-checks.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 /** Reached over a public address, while the cluster has a private network with a smaller MTU. */
@@ -33,7 +33,7 @@ test('programs in pods that reboot nodes or upgrade K3s are named, with the comm
   if (pod === undefined) throw new Error('no pod')
   facts.kube.pods.push({ ...pod, namespace: 'kured', name: 'kured-x7k2p' })
   facts.kube.pods.push({ ...pod, namespace: 'system-upgrade', name: 'system-upgrade-controller-5d8f-abcde' })
-  const found = noAutomaticUpgrades(facts).filter(({ level }) => level === 'warns')
+  const found = nobodyInterferes.find(facts).filter(({ level }) => level === 'warns')
   expect(found.map(({ detail }) => detail)).toEqual([
     'kured/kured-x7k2p reboots nodes by itself',
     'system-upgrade/system-upgrade-controller-5d8f-abcde restarts K3s with a new version by itself',

@@ -1,10 +1,13 @@
 import { expect, test } from 'vitest'
-import { containerdCanReturn, containerdFamily } from '../../../src/cluster/k3s/containerd.ts'
+import { containerdFamily } from '../../../src/cluster/k3s/containerd.ts'
 import { bundledCni } from '../../../src/cluster/k3s/facts.ts'
 import { about, answered } from '../../collect/sections.ts'
 import { foundInPlace } from '../../runbooks/spoiled.ts'
 import { keepInventory, keptFacts } from '../../support/kept-facts.ts'
+import { judged } from '../../support/rules.ts'
 
+const containerdCanReturn = (facts) =>
+  judged(['starts-flannel'], facts).filter(({ id, level }) => id === 'containerd-folders' && level !== 'fine')
 const { confDir, binDir } = bundledCni
 const dropIn = '/var/lib/rancher/k3s/agent/etc/containerd/config-v3.toml.d/99-nvidia.toml'
 const info = (cni: object) => `    "cni": ${JSON.stringify(cni, null, 2)},\n`

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { egressSelector, kubeProxyMode, localApi } from '../../../src/cluster/k3s/checks.ts'
+import { localApi } from '../../../src/cluster/k3s/api-checks.ts'
+import { egressSelector, kubeProxyMode } from '../../../src/cluster/k3s/checks.ts'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { flagsInForce, flagsSupported, serverFlagsAgree } from '../../../src/cluster/k3s/flag-checks.ts'
 import { controllerOff } from '../../../src/cluster/k3s/kube-router-checks.ts'

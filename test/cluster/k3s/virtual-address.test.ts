@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { virtualAddresses } from '../../../src/cluster/k3s/checks.ts'
+import { virtualAddresses } from '../../../src/cluster/k3s/api-checks.ts'
 import { virtualAddressKept } from '../../../src/cluster/k3s/virtual-address.ts'
 import { someFacts } from '../../support/some-facts.ts'
 

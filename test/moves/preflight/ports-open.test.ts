@@ -44,9 +44,13 @@ test('a tunnel that was not tried blocks if a firewall may close it', () => {
   const facts = { ...someFacts(), paths: [{ ...tunnel, ...untried }] }
   const [s2] = [facts.nodes.s2]
   if (s2?.firewall) s2.firewall.ufw = { incoming: 'deny', rules: [] }
-  expect(portsOpen(facts)).toMatchObject([{ level: 'blocks', detail: "the node's own firewall closes 8473/udp" }])
+  expect(portsOpen(facts)).toMatchObject([
+    { level: 'blocks', detail: "Cilium's tunnel: the node's own firewall closes 8473/udp" },
+  ])
   s2?.firewall?.silent.push('ufw')
-  expect(portsOpen(facts)).toMatchObject([{ level: 'unknown', detail: '8473/udp was not tested: s1 to s2: no bash' }])
+  expect(portsOpen(facts)).toMatchObject([
+    { level: 'unknown', detail: "Cilium's tunnel: 8473/udp was not tested: s1 to s2: no bash" },
+  ])
   expect(portsOpen(facts)[0]?.atWorst).toBeUndefined()
 })
 
@@ -56,7 +60,7 @@ test("a port that flannel's tunnel uses is open", () => {
 
 test('failed connections are counted, one node needs none, and missing facts are not fine', () => {
   const [finding] = portsOpen({ ...someFacts(), paths: [tunnel, { ...tunnel, to: 'a1', outcome: 'lost' }] })
-  expect(finding?.detail).toBe('1 of 2 connections to 8473/udp failed: s1 to a1 (lost)')
+  expect(finding?.detail).toBe("Cilium's tunnel: 1 of 2 connections to 8473/udp failed: s1 to a1 (lost)")
   const facts = someFacts()
   delete facts.paths
   expect(portsOpen(facts)).toMatchObject([{ level: 'unknown' }])

@@ -1,18 +1,22 @@
+import { apiCheck } from '../../../changes/guard/checks.ts'
 import type { Finding } from '../../../engine/model.ts'
 import type { Facts } from '../../../model/facts/facts.ts'
+import type { Rule } from '../../../model/rules/rule.ts'
 import { about, firstFew, orFine, readAgain } from '../../../model/steps/finding.ts'
 import type { StuckNamespace } from './facts.ts'
+import { finalizersKept, finalizersNamed } from './named-finalizers.ts'
 import { describePod, heldByFinalizers, isPod, remedyOf, stuckNamespaces, stuckPods, titleOf } from './stuck.ts'
+
+const nothingStuck = about('nothing-stuck', 'nothing is stuck')
 
 /** What is still stuck at the end of a run: steps may have been skipped, and not everything can be freed. */
 export function stillStuck(facts: Facts): Finding[] {
-  const check = about('nothing-stuck', 'nothing is stuck')
   const fix = 'to see what the object waits for: migrate plan --runbook stuck-pods --diff'
-  const pods = stuckPods(facts).map(({ pod, why }) => check.warns(describePod(facts, pod, why), fix))
+  const pods = stuckPods(facts).map(({ pod, why }) => nothingStuck.warns(describePod(facts, pod, why), fix))
   const namespaces = stuckNamespaces(facts).map(({ name, remaining }) =>
-    check.warns(`the namespace ${name} is still Terminating, with ${remaining.length} objects in it`, fix),
+    nothingStuck.warns(`the namespace ${name} is still Terminating, with ${remaining.length} objects in it`, fix),
   )
-  return orFine([...pods, ...namespaces], check, 'yes')
+  return orFine([...pods, ...namespaces], nothingStuck, 'yes')
 }
 
 const canBeFreed = about('stuck-can-be-freed', 'everything that is stuck can be freed')
@@ -69,4 +73,25 @@ function objectsNotTouched(facts: Facts, namespace: StuckNamespace): Finding[] {
       'wait until Kubernetes deletes them; if it does not, read their events',
     ),
   ]
+}
+
+export const stuckCanBeFreed: Rule = {
+  checks: [canBeFreed, finalizersKept, apiCheck],
+  accepts: {
+    'finalizer-removed:FINALIZER':
+      "[`stuck-pods`](../runbooks.md#stuck-pods) removes this finalizer from every stuck object, so its controller can't clean up after them",
+  },
+  about: ['frees-stuck-objects'],
+  step: 'left-alone',
+  reads: ['stuck', 'kube', 'host', 'sandboxes', 'containers'],
+  onlyAtStart: true,
+  find: (now, { inventory }) =>
+    now.kube.reachable
+      ? [...stuckLeftAlone(now), ...finalizersNamed(now, inventory.accept)]
+      : apiCheck.blocks(now.kube.error ?? 'no reason given', "read K3s' log on a server: journalctl -u 'k3s*'"),
+  reason:
+    "`stuck-pods` names each stuck object that it leaves alone, and says why. A finalizer's controller may be alive and need it, so the run removes only the finalizers that you have accepted.",
+  remedy: 'Repair the controller or the node that the finding names.',
+  restsOn: { own: 'the steps of stuck-pods' },
+  examples: [{ in: 'stuck', fires: { 'stuck.error': 'the server is unable to handle the request' }, remedy: 'undo' }],
 }

@@ -38,9 +38,10 @@ const freesPod = (facts: Facts): boolean =>
     return remedy === 'stop-sandboxes' || (remedy === 'delete' && pod.finalizers.every(isBuiltIn))
   })
 
+export const finalizersKept = about('finalizers-kept', 'no controller loses a finalizer that it needs')
+
 /** A finalizer that is not accepted stays. It blocks only a run that would free nothing, and holds up no other repair. */
 export function finalizersNamed(facts: Facts, accepted: readonly string[]): Finding[] {
-  const check = about('finalizers-kept', 'no controller loses a finalizer that it needs')
   const mayRemove = ifAccepted(accepted)
   const freesOthers = freesPod(facts) || freed(facts, mayRemove).length > 0
   const objects = freed(facts, () => true)
@@ -50,7 +51,10 @@ export function finalizersNamed(facts: Facts, accepted: readonly string[]): Find
     const fix = 'repair that controller, so that it removes the finalizer itself'
     const names = [nameOf(finalizer)]
     return freesOthers && !mayRemove(finalizer)
-      ? check.warns(`${detail}. This run leaves it`, `${fix}. Or, if it is gone for good, ${howToAccept(names)}`)
-      : check.harms(names, detail, fix)
+      ? finalizersKept.warns(
+          `${detail}. This run leaves it`,
+          `${fix}. Or, if it is gone for good, ${howToAccept(names)}`,
+        )
+      : finalizersKept.harms(names, detail, fix)
   })
 }

@@ -1,10 +1,9 @@
-import { apiAnswers } from '../../../changes/guard/checks.ts'
 import { bind } from '../../../engine/model.ts'
 import type { PlanningContext, StepTable } from '../../../model/steps/declare.ts'
-import { all, type ChangeBody, minutes, onCluster, onEveryNode, preflightGate } from '../../../model/steps/step.ts'
-import { stillStuck, stuckLeftAlone } from './checks.ts'
+import { all, type ChangeBody, minutes, onCluster, onEveryNode } from '../../../model/steps/step.ts'
+import { stillStuck } from './checks.ts'
 import { stuckFinalizersRemoved, stuckNamespacesFinalized } from './finalizers.ts'
-import { finalizersNamed, ifAccepted } from './named-finalizers.ts'
+import { ifAccepted } from './named-finalizers.ts'
 import { stuckPodsDeleted, stuckSandboxesStopped } from './pods.ts'
 import { isAnythingStuck } from './stuck.ts'
 
@@ -24,21 +23,6 @@ const stuckPods: ChangeBody = {
 }
 
 export const stuckSteps = {
-  'api-answers': preflightGate({
-    title: 'The API answers',
-    why: 'migrate reads from the API what is stuck.',
-    reads: ['kube'],
-    check: apiAnswers,
-  }),
-
-  'left-alone': ({ inventory }) =>
-    preflightGate({
-      title: 'List the stuck objects that this run leaves alone',
-      why: 'For each object, the list says why it is left alone, and what you can do instead.',
-      reads: ['stuck', 'kube', 'sandboxes', 'containers'],
-      check: (facts) => [...stuckLeftAlone(facts), ...finalizersNamed(facts, inventory.accept)],
-    }),
-
   'stuck-sandboxes': {
     ...onEveryNode,
     title: 'Create a new sandbox for pods in ContainerCreating',
