@@ -85,12 +85,10 @@ export function planAgain(
   if (first === undefined) return { plan: again, facts: known }
   if (plan.toolVersion !== toolVersion) throw otherRelease()
   // The digest leaves out `accept`, which may change while a run has stopped.
+  const acceptable = new Set([...plan.findings, ...again.findings].flatMap(({ id, accept }) => (accept ? [id] : [])))
   const others = ({ findings, ...rest }: Plan) => ({
     ...rest,
-    findings: findings.filter(
-      ({ id = '', accept }) =>
-        accept === undefined && !['flows-kept', 'firewall-kept', 'own-rules-accept'].includes(id),
-    ),
+    findings: findings.filter(({ id }) => !acceptable.has(id)),
   })
   if (differences(asJson(others(plan)), asJson(others(again))).length === 0)
     throw new InputError(`accept in ${inventory.file} has changed since ${path} was made, or that plan was edited`, {

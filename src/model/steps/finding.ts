@@ -99,6 +99,8 @@ export function withAccepted(finding: Finding, accepted: readonly string[]): Fin
   if (names.length === 0 || finding.level !== 'blocks') return finding
   const missing = names.filter((name) => !isAccepted(name, accepted))
   if (missing.length === 0) return { ...rest, level: 'warns', kind: 'note', accept: names }
+  // A check that reads the list itself has named them already.
+  if (fix?.includes(howToAccept([]))) return { ...finding, accept: missing }
   return { ...finding, fix: `${fix}${orAccept}${howToAccept(missing)}`, accept: missing }
 }
 

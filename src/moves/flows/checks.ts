@@ -4,7 +4,7 @@ import type { Finding } from '../../engine/model.ts'
 import { howToAccept, isAccepted } from '../../model/facts/accepted.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { about, firstFew, withAccepted } from '../../model/steps/finding.ts'
 import type { Flows } from '../../traffic/flows/facts.ts'
 import { type Loss, lossesOf, type StageValues } from '../../traffic/flows/foresee.ts'
 import { flowName, serverName } from '../../traffic/flows/names.ts'
@@ -59,8 +59,8 @@ function findingsOf({ inventory }: PlanningContext, recorded: Flows, losses: rea
   const found = [...groups.values()].flatMap(findingOf).toSorted((a, b) => a.level.localeCompare(b.level))
   const counted = (flows: readonly Loss['flow'][]) => new Set(flows.map(flowName)).size
   const sure = counted(recorded.flows.filter(({ answered }) => answered))
-  const given = counted(losses.filter((loss) => !open.includes(loss)).map(({ flow }) => flow))
-  const summary = `${sure} recorded flows got an answer in ${duration(recorded.untilMs - recorded.fromMs)}; flows whose loss you accepted: ${given}`
+  const given = [...new Set(losses.map(({ flow }) => flowName(flow)))].filter((name) => isAccepted(name, accepted))
+  const summary = `${sure} recorded flows got an answer in ${duration(recorded.untilMs - recorded.fromMs)}; flows whose loss you accepted: ${given.length}`
   return [
     ...found.slice(0, mostFindings),
     ...(found.length > mostFindings
@@ -71,6 +71,9 @@ function findingsOf({ inventory }: PlanningContext, recorded: Flows, losses: rea
           ),
         ]
       : []),
+    ...(given.length === 0
+      ? []
+      : [withAccepted(check.harms(given, `these recorded flows would stop: ${firstFew(given)}`, ''), accepted)]),
     ...(recorded.leftOut.length === 0
       ? []
       : [check.unsure(`the recording may lack some flows: ${firstFew(recorded.leftOut)}`, 'see docs/flows.md#limits')]),

@@ -30,9 +30,12 @@ export function podsAwaited(judged: readonly Judged[], before: Facts, now: Facts
   if (awaited.length === 0) return []
   const theirs = paths.filter((one) => endsOf(one).some((end) => awaited.some(({ uid }) => uid === end?.uid)))
   return [
-    allPairsTried.blocks(
-      `these pods were ready before and are not now, so their connections were not tried: ${firstFew(awaited.map(namespacedName))}`,
-      `see why: kubectl describe pod -n NAMESPACE NAME. If a pod's failure has nothing to do with the network, delete the pod, and then run migrate resume. ${orAccept(theirs)}`,
+    orAccept(
+      allPairsTried.blocks(
+        `these pods were ready before and are not now, so their connections were not tried: ${firstFew(awaited.map(namespacedName))}`,
+        "see why: kubectl describe pod -n NAMESPACE NAME. If a pod's failure has nothing to do with the network, delete the pod, and then run migrate resume",
+      ),
+      theirs,
     ),
   ]
 }

@@ -100,7 +100,7 @@ function findingOf({ what, names, cause, paths: all }: Group, now: Facts): Findi
   if (what === 'tunnel') return [tunnelFinding(all, lost)]
   if (first === undefined) return []
   const [check, look] = subjectOf(first, paths, now)
-  const says = (shared: string, advice = look) => [check.blocks(`${shared}${lost}`, `${advice}. ${orAccept(paths)}`)]
+  const says = (shared: string, advice = look) => [orAccept(check.blocks(`${shared}${lost}`, advice), paths)]
   const ifMany = (shared: string) => says(pathLines(paths).length > 1 ? shared : '')
   const isOfSize = paths.every((one) => one.sort === 'large' || (one.sort === 'datagram' && one.arrivedBytes?.length))
   const between = (nodes: string) =>

@@ -30,7 +30,8 @@ export function openedFindings(opened: readonly Judged[], before: Facts, now: Fa
   const isOnCilium = (isInTrial(now) || isMigrated(now)) && !isRestartingPods(now)
   if (isOnCilium && now.kube.policies.length > 0 && hasPoliciesOff(now) && !arePoliciesOpen(before, now))
     return [
-      stillClosed.blocks(
+      stillClosed.harms(
+        [policiesOff],
         `With these values, Cilium enforces no NetworkPolicy${opened.length > 0 ? `, and ${work}` : ''}`,
         `remove policyAuditMode and policyEnforcementMode: never from Cilium's values. If you want policies off, ${howToAccept([policiesOff])}`,
       ),

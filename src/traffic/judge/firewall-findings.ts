@@ -25,7 +25,13 @@ export function firewallFindings(paths: readonly FirewalledPort[]): Finding[] {
   const opened = (reason: string) => doors.filter(({ result, edit }) => result === 'answers' && edit?.reason === reason)
   const isAllShut = doors.every(({ result, verdict }) => result !== 'answers' || verdict === 'as-planned')
   return [
-    ...ifAny(doors.filter(isBroken), (some) => check.blocks(openNow(some), closeAgain(some))),
+    ...ifAny(doors.filter(isBroken), (some) =>
+      check.harms(
+        some.map(({ name }) => name),
+        openNow(some),
+        closeAgain(some),
+      ),
+    ),
     ...ifAny(opened('out-of-reach'), (some) => check.warns(openNow(some), closeAgain(some))),
     ...ifAny(opened('one-sample'), (some) =>
       check.unsure(

@@ -38,7 +38,9 @@ export function flowFindings(judged: readonly Judged[], all: JudgedFlows, waits:
     ...[...open('partly-dropped'), ...open('unanswered').filter(({ name }) => !named.has(name))].flatMap(
       ({ text, seen }) =>
         awaiting(nextAttempt(seen, all.untilMs), [
-          (waits && seen.isLasting ? flowsHold.blocks : flowsHold.warns)(text, repairOf(seen)),
+          waits && seen.isLasting
+            ? flowsHold.harms([seen.name], text, repairOf(seen))
+            : flowsHold.warns(text, repairOf(seen)),
         ]),
     ),
     ...flows

@@ -36,10 +36,11 @@ const namedClients = 3
 /** When more are lost, the network is at fault. */
 const mostNames = 10
 
-/** The end of a finding's advice. */
-export function orAccept(paths: readonly { name: string }[]): string {
+/** With the names that accept the loss of these paths, also at the end of its advice. */
+export function orAccept(finding: Finding, paths: readonly { name: string }[]): Finding {
   const byServer = Map.groupBy(new Set(paths.map(({ name }) => name)), (name) => name.replace(/^\S+/, '*'))
   const names = [...byServer].flatMap(([all, some]) => (some.length > namedClients ? all : some))
   const which = names.length > mostNames ? `the first ${mostNames}` : names.length === 1 ? 'this path' : 'these paths'
-  return `To accept the loss of ${which}, ${howToAccept(names.slice(0, mostNames))}`
+  const accept = names.slice(0, mostNames)
+  return { ...finding, fix: `${finding.fix}. To accept the loss of ${which}, ${howToAccept(accept)}`, accept }
 }

@@ -22,9 +22,7 @@ test('a NodePort that would open blocks until it is accepted by its name, and is
   const found = told(closed(), withoutKubeProxy, ['outside -> nodes:30080/tcp', 'outside -> open:nodes:30081/tcp'])
   expect(namesIn(found)).toEqual([name])
   expect(found[0].detail).toContain(`iptables-nft -t raw ${closedNodePort}`)
-  expect(told(closed(), withoutKubeProxy, [name])).toMatchObject([
-    { kind: 'note', detail: expect.stringMatching(/\(accepted\)$/) },
-  ])
+  expect(told(closed(), withoutKubeProxy, [name])).toMatchObject([{ kind: 'note', accept: expect.any(Array) }])
 })
 
 test.each([

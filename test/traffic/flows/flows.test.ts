@@ -304,11 +304,13 @@ describe('the plan', () => {
   test('blocks until each flow is accepted by the name that it gives', () => {
     const rows = ['web', 'vpn'].map((client) => `pod:shop/${client} group:broadcast 17 9 - 1 0`)
     const accept = JSON.parse(`[${told(rows)[0].split('in the inventory: ')[1]}]`)
-    expect(told(rows, { accept: accept.slice(1) })).toEqual([expect.stringMatching(/^blocks: shop\/vpn -> /)])
+    const note = expect.stringMatching(/^warns: these recorded flows would stop: /)
+    expect(told(rows, { accept: accept.slice(1) })).toEqual([expect.stringMatching(/^blocks: shop\/vpn -> /), note])
     expect(told(rows, { accept })).toEqual([
+      note,
       'fine: 2 recorded flows got an answer in 10 min; flows whose loss you accepted: 2',
     ])
-    expect(told(rows, { accept: ['* -> broadcast:9/udp'] })).toEqual(isFine)
+    expect(told(rows, { accept: ['* -> broadcast:9/udp'] })).toEqual([note, ...isFine])
   })
 })
 
