@@ -86,6 +86,10 @@ export const needsBtfForSockets = traced('~1.19.8 || >=1.20.2', {
 export const needsBtfForIpv6Nat = traced('>=1.19.3', { from: ['6a262777beb', '458205eaeda'] })
 /** The same for IPv4 (cilium#47718). */
 export const needsBtfForMasquerade = traced('>=1.20.0', { from: ['7f179c69431'] })
+/** The agent opens a netlink socket of every family, XFRM included, for its devices (cilium#37123). */
+export const needsXfrmForDevices = traced('<1.16.7', { until: ['ab488bde9f7', 'e7aee6618cb'] })
+/** The same for its neighbours. */
+export const needsXfrmForNeighbours = traced('>=1.18.0', { from: ['a0134f6e3cc'] })
 
 // The chart and the API
 

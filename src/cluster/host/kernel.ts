@@ -26,6 +26,8 @@ export const kernelSchema = z.object({
   btf: z.boolean().exactOptional(),
   /** Whether it has the options with which Cilium ends sockets. Absent: no file lists them, or facts of an older version. */
   endsSockets: z.boolean().exactOptional(),
+  /** Whether it has XFRM_USER, built in or as a module on the disk. Absent: no file lists its options, or facts of an older version. */
+  xfrm: z.boolean().exactOptional(),
   /** The driver of each network interface that has one. */
   drivers: z.record(z.string(), z.string()),
   /** The addresses of the pods that started on flannel and have routes of their own. Absent: not read. */
@@ -77,6 +79,7 @@ export const kernelFamily: Family<KernelFacts> = {
     lateRpFilter: lines(sections.get('kernel.late')?.stdout.toString('utf8') ?? ''),
     sysctlWritable: sections.get('kernel.writable')?.code === 0,
     ...(sections.get('kernel.btf') ? { btf: sections.get('kernel.btf')?.code === 0 } : {}),
+    ...(sections.get('kernel.xfrm') && { xfrm: sections.get('kernel.xfrm')?.code === 0 }),
     ...endsSocketsOf(configOf(sections.optional('kernel.config'))),
     drivers: Object.fromEntries(pairs(sections.optional('kernel.drivers'))),
     ...((sections.get('kernel.routing-pods')?.code ?? 0) !== 0 && { routingUnread: true as const }),

@@ -10,8 +10,8 @@ kernel_built_in='BPF BPF_SYSCALL BPF_JIT NET_CLS_ACT CRYPTO_SHA1 CRYPTO_USER_API
 kernel_modules='NET_CLS_BPF=cls_bpf NET_SCH_INGRESS=sch_ingress VXLAN=vxlan IP_SET=ip_set IP_SET_HASH_IP=ip_set_hash_ip
   NETFILTER_XT_SET=xt_set NETFILTER_XT_MATCH_COMMENT=xt_comment NETFILTER_XT_MATCH_MARK=xt_mark
   NETFILTER_XT_MATCH_SOCKET=xt_socket NETFILTER_XT_TARGET_CT=xt_CT NETFILTER_XT_TARGET_TPROXY=xt_TPROXY'
-# Only Cilium without kube-proxy uses these, or its bandwidth manager.
-kernel_optional='INET_DIAG INET_UDP_DIAG INET_DIAG_DESTROY NET_SCHED NET_SCH_FQ TCP_CONG_BBR'
+# Only some releases of Cilium use these, or Cilium without kube-proxy, or its bandwidth manager.
+kernel_optional='XFRM_USER INET_DIAG INET_UDP_DIAG INET_DIAG_DESTROY NET_SCHED NET_SCH_FQ TCP_CONG_BBR'
 # Envoy crashes with these.
 kernel_small='ARM64_VA_BITS_36 ARM64_VA_BITS_39 ARM64_VA_BITS_42'
 kernel_config() {
@@ -32,6 +32,13 @@ kernel_missing_modules() {
       *"CONFIG_${pair%=*}=m"*) [ -d "/sys/module/${pair#*=}" ] || modprobe -n -q "${pair#*=}" 2>/dev/null || echo "${pair#*=}" ;;
     esac
   done
+}
+kernel_xfrm() {
+  case $kernel_options in
+    *CONFIG_XFRM_USER=y*) ;;
+    *CONFIG_XFRM_USER=m*) [ -d /sys/module/xfrm_user ] || modprobe -n -q xfrm_user 2>/dev/null ;;
+    *) return 1 ;;
+  esac
 }
 kernel_sysctls() {
   list_sysctls
@@ -65,6 +72,7 @@ kernel_options=$(kernel_config)
 emit kernel.arch uname -m
 emit kernel.config printf '%s\n' "$kernel_options"
 emit kernel.modules kernel_missing_modules
+[ -z "$kernel_options" ] || emit kernel.xfrm kernel_xfrm
 emit kernel.filesystems awk '$NF == "bpf" || $NF == "cgroup2" { print $NF }' /proc/filesystems
 emit kernel.mounts awk '$3 == "bpf" || $3 == "cgroup2" { print $3, $2 }' /proc/self/mounts
 emit kernel.sysctls kernel_sysctls

@@ -37,6 +37,13 @@ upkeep_offloads() {
 emit upkeep.tuning printf '%s\n' "$upkeep_tuned"
 emit upkeep.offloads upkeep_offloads
 emit upkeep.killing upkeep_unadapted upkeep_naming 'k3s-(killall|uninstall|agent-uninstall)\.sh'
+# Programs that configure every interface that their lists do not spare.
+upkeep_lists() {
+  [ -r "$2" ] && systemctl is-active "$1" >/dev/null &&
+    grep -E '^[[:space:]]*(NetworkInterfaceBlacklist|denyinterfaces|allowinterfaces)' "$2"
+}
+emit upkeep.connman upkeep_lists connman.service /etc/connman/main.conf
+emit upkeep.dhcpcd upkeep_lists dhcpcd.service /etc/dhcpcd.conf
 # Behind the stub of systemd-resolved stand the servers of its own file.
 upkeep_resolvers() {
   set -- /etc/resolv.conf

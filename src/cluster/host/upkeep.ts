@@ -2,6 +2,8 @@ import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Family } from '../../model/facts/family.ts'
 
+const linkManagers = ['connman', 'dhcpcd'] as const
+
 /** What else may restart or change the node's network during a run. */
 export const upkeepSchema = z.object({
   /** The active state of units that upgrade automatically, balance load, manage addresses or write configurations. */
@@ -16,6 +18,10 @@ export const upkeepSchema = z.object({
   flannelOffloads: z.array(z.string()).exactOptional(),
   /** Files that call k3s-killall.sh, or a script of K3s that does. Absent in facts of an older version. */
   killing: z.array(z.string()).exactOptional(),
+  /** The interfaces that these programs are told to ignore, or to use alone. Absent: none that runs has a list, or facts of an older version. */
+  linkLists: z
+    .array(z.object({ program: z.enum(linkManagers), denied: z.array(z.string()), allowed: z.array(z.string()) }))
+    .exactOptional(),
   /** How the node resolves names. `inHostsFile` is null if there are too many. Absent in facts of an older version. */
   names: z.object({ servers: z.array(z.string()), inHostsFile: z.array(z.string()).nullable() }).exactOptional(),
 })
@@ -51,17 +57,36 @@ function namesOf(servers: string, hosts: string): NonNullable<UpkeepFacts['names
   return { servers: lines(servers), inHostsFile: names.length > mostNames ? null : [...new Set(names)] }
 }
 
+/** The names and patterns after a key, with commas or blanks between them. */
+const listed = (text: string, key: RegExp): string[] =>
+  lines(text)
+    .map((line) =>
+      line
+        .replace(/#.*/, '')
+        .split(/[\s,=]+/)
+        .filter(Boolean),
+    )
+    .flatMap(([first = '', ...words]) => (key.test(first) ? words : []))
+    .filter((word) => /^[\w.*?![\]-]{1,32}$/.test(word))
+    .slice(0, mostNames)
+
 export const upkeepFamily: Family<UpkeepFacts> = {
   script: shellFile(import.meta.url, './read-upkeep.sh'),
   parse(sections) {
     const said = (name: string) => sections.get(name)?.stdout.toString('utf8') ?? ''
     const flannelOffloads = lines(said('upkeep.offloads'))
+    const linkLists = linkManagers.flatMap((program) => {
+      const text = said(`upkeep.${program}`)
+      const denied = listed(text, /^(NetworkInterfaceBlacklist|denyinterfaces)$/)
+      return text === '' ? [] : { program, denied, allowed: listed(text, /^allowinterfaces$/) }
+    })
     return {
       units: unitStates(said('upkeep.units')),
       aptInstalls: sections.get('upkeep.apt') ? /"[1-9]\d*"/.test(said('upkeep.apt')) : null,
       networkd: settings(said('upkeep.networkd')),
       flannelTuning: lines(said('upkeep.tuning')),
       ...(flannelOffloads.length > 0 && { flannelOffloads }),
+      ...(linkLists.length > 0 && { linkLists }),
       killing: lines(said('upkeep.killing')),
       ...(sections.get('upkeep.hosts')?.code === 0 && {
         names: namesOf(said('upkeep.resolvers'), said('upkeep.hosts')),
