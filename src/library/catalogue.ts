@@ -5,6 +5,7 @@ export { ciliumCanBeRemoved, installerWorks, noCiliumYet, releaseSupported } fro
 export { iptablesSparesCilium } from '../cluster/cilium/old-iptables.ts'
 export { noOtherMove, nodesAgree } from '../cluster/cilium/standing-checks.ts'
 export { databaseBackedUp, etcdSurvivesRestarts, oneDatastore } from '../cluster/datastore/checks.ts'
+export { ciliumsLinksIgnored } from '../cluster/host/link-managers.ts'
 export { programsInstalled } from '../cluster/host/programs.ts'
 export { agentsFindApi, balancersOfApiNamed } from '../cluster/k3s/api-checks.ts'
 export { apiReachesPods, inventoryListsNodes, k3sIsFound, kubeProxyUsesIptables } from '../cluster/k3s/checks.ts'
