@@ -7,6 +7,7 @@ import { askPool } from '../changes/load-balancer/pool-answers.ts'
 import { askJobImages } from '../changes/release/job-image.ts'
 import { askRepository } from '../changes/release/repository.ts'
 import { standingOf } from '../cluster/cilium/standing.ts'
+import { imagesPresent } from '../cluster/pods/images-present.ts'
 import { digestOf } from '../engine/json.ts'
 import type { FactsReader, Plan } from '../engine/model.ts'
 import { type PlanFile, readPlanFile } from '../engine/plan-file.ts'
@@ -16,8 +17,11 @@ import type { Inventory } from '../inventory/schema.ts'
 import { familyOf, readAgain, withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
 import { flagOf } from '../library/options.ts'
+import { rules } from '../library/rule-steps.ts'
 import type { Access } from '../library/target.ts'
-import type { Facts } from '../model/facts/facts.ts'
+import type { Facts, FamilyName } from '../model/facts/facts.ts'
+import { atStart, isAbout, readsOf } from '../model/rules/judge.ts'
+import type { PlanningContext } from '../model/steps/declare.ts'
 import { isMoved } from '../moves/stages/as-run.ts'
 import { type Chosen, chooseRunbook, fileOfPlan, runbookOf } from './chosen-runbook.ts'
 import type { Connections, Person } from './connections.ts'
@@ -101,6 +105,22 @@ export async function withChart(
   return cluster ? await withNeeded(rendered, inventory, cluster.kube) : rendered
 }
 
+/** A check leaves out the rules whose facts are missing. So the families are those of all rules that its place may get. */
+function needsOf(choice: Choice, context: PlanningContext) {
+  const steps = stepsOf(choice, context.facts)
+  const changes = steps.filter((step) => step.kind === 'change')
+  const run = atStart(
+    context,
+    changes.flatMap(({ effects = [] }) => effects),
+  )
+  const shown = rules.filter((rule) => isAbout(rule, run.effects) && steps.some(({ id }) => id === rule.step))
+  return {
+    effects: run.effects,
+    families: readsOf(shown, run),
+    operations: changes.map(({ operation }) => operation.name),
+  }
+}
+
 /** Reads the facts that this runbook is planned from. Some runbooks are made for nodes that do not answer. */
 export async function readFacts(inventory: Inventory, person: Person, choice: Choice): Promise<Facts> {
   const { connect, systemClock } = await import('./connections.ts')
@@ -111,26 +131,25 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const { newestFlows, storedFlows } = await import('../evidence/baseline/flows.ts')
   const { withPresentWorkloads } = await import('../traffic/flows/recorder.ts')
   const isOnCilium = isMoved(read)
-  const isJudged = !isOnCilium && stepsOf(choice, read).some(({ id }) => id === 'flows-kept')
-  const stepIds = stepsOf(fitting(choice, read, inventory), read).map(({ id }) => id)
-  const isTried = stepIds.includes('writes-allowed')
-  const changesRelease = isTried || stepIds.includes('release-fits')
-  const pullsImages = stepIds.some((id) => ['images', 'stage-images'].includes(id))
+  const { effects, families, operations } = needsOf(fitting(choice, read, inventory), { inventory, facts: read })
+  const isJudged = !isOnCilium && effects.has('switches-pods')
+  const changesRelease = effects.has('writes-values')
+  const readIfAsked = (family: FamilyName) => cluster.reader.read(families.includes(family) ? [family] : [], [], read)
   async function ofTraffic() {
     const flows = isJudged ? await newestFlows(inventory, { ...cluster, clock: systemClock }, read.kube) : undefined
     // Only then, or these probes would count as flows.
-    const { baseline } = await cluster.reader.read(stepIds.includes('baseline-holds') ? ['baseline'] : [], [], read)
+    const { baseline } = await readIfAsked('baseline')
     return { flows, baseline }
   }
   const [{ flows, baseline }, { writes }, formerFlows, poolAnswers, repository, jobImages] = await Promise.all([
     ofTraffic(),
-    cluster.reader.read(isTried ? ['writes'] : [], [], read),
+    readIfAsked('writes'),
     isOnCilium &&
       changesRelease &&
       storedFlows(inventory).then((stored) => stored && withPresentWorkloads(stored, cluster.kube, read.kube)),
-    stepIds.includes('address-pools') && askPool(cluster.nodes, read, inventory.cilium),
+    effects.has('moves-addresses') && askPool(cluster.nodes, read, inventory.cilium),
     changesRelease && askRepository(cluster.nodes, read, inventory.cilium),
-    pullsImages && askJobImages(cluster.nodes, read, inventory.cilium),
+    operations.includes(imagesPresent.name) && askJobImages(cluster.nodes, read, inventory.cilium),
   ])
   const facts = {
     ...read,
