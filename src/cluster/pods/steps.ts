@@ -9,7 +9,6 @@ const quiet: Omit<ChangeBody, 'operation'> = {
   ...onCluster,
   title: 'Suspend CronJobs and Flux',
   why: 'New pods would start on a network that is being removed, and Flux would undo changes.',
-  undoneIn: 'leftovers',
   risk: 'jobs that are due during the run do not run',
   timeoutMs: minutes(2),
   skippable: 'the move works without this step, but jobs that start meanwhile may fail',
@@ -23,6 +22,7 @@ const podsRestart = z
 export const quietSteps = {
   quiet: withOptions(
     { podsRestart },
+    { undoneIn: 'leftovers' },
     ({ podsRestart }): ChangeBody => ({
       ...quiet,
       operation: bind(cronJobsAndFluxSuspended, () => ({ suspend: true, sparesDeadlines: !podsRestart })),

@@ -4,6 +4,7 @@ import type { Plan } from '../../../src/engine/model.ts'
 import { traitsOf } from '../../../src/library/builtin.ts'
 import { isOwn, goalOf as placedGoal } from '../../../src/rollback/rounds/goal.ts'
 import { partsOf } from '../../../src/rollback/rounds/rounds.ts'
+import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { planOf } from '../../report/course.ts'
 import { homePlan } from '../../support/home-plan.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
@@ -57,4 +58,15 @@ test("no step of the built-in move and its stages counts as a user's own, also n
 test('a rollback into the commit, and one of a move that restarts pods, go in reverse order', () => {
   expect(goalOf(plan, 'trial')).toBeNull()
   expect(goalOf(planOf('k3s-flannel-to-cilium'), null)).toBeNull()
+})
+
+test('no trait stands in what a declaration returns, where it would not be found', () => {
+  const runbook = runbookOf(plan.runbook, keepInventory, plan)
+  const bodies = runbook.phases({}, someFacts()).flatMap(({ steps }) => steps)
+  const keys = ['undoneIn', 'inLaterRun', 'undoNeeds', 'remains', 'trace', 'traceInRollback', 'inTakeOver']
+  const lost = plan.steps.flatMap((step) => {
+    const body = bodies.find(({ id }) => id === step.stepId)
+    return keys.flatMap((key) => (key in body && body[key] !== traitsOf(step)[key] ? `${step.stepId} ${key}` : []))
+  })
+  expect(lost).toEqual([])
 })
