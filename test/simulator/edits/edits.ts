@@ -55,7 +55,13 @@ export const edits = {
   'writes a policy with 0.0.0.0/0'({ state }) {
     const spec = { ...byAddress.spec, egress: [{ to: [{ ipBlock: { cidr: '0.0.0.0/0' } }] }] }
     spec.podSelector = { matchLabels: { app: 'batch' } }
-    state.objects['NetworkPolicy shop/anywhere'] = namespaced(byAddress.apiVersion, 'NetworkPolicy', 'shop', 'anywhere', spec)
+    state.objects['NetworkPolicy shop/anywhere'] = namespaced(
+      byAddress.apiVersion,
+      'NetworkPolicy',
+      'shop',
+      'anywhere',
+      spec,
+    )
     const hasSwitched = switches(state)
     return () => hasSwitched() && correctionsOf(state, 'anywhere').length === 0
   },

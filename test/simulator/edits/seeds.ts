@@ -9,7 +9,8 @@ for (let seed = from; seed <= to; seed++) {
   count.failed += Math.min(faults.length, 1)
   count.stoppedForAnEdit += Number(told.some((line) => line.includes('migrate resume: 3')))
   count.tooLateToSee += Number(told.some((line) => line.includes('too late to see')))
-  if (from === to || faults.length > 0) console.log([`seed ${seed}: ${faults.join('; ') || 'fine'}`, ...told].join('\n  '))
+  if (from === to || faults.length > 0)
+    console.log([`seed ${seed}: ${faults.join('; ') || 'fine'}`, ...told].join('\n  '))
 }
 console.log(count)
 process.exitCode = Math.min(count.failed, 1)

@@ -55,7 +55,10 @@ export class Story {
   }
 
   /** @param onInstant gets the number of the command's instant */
-  async type(line: string, onInstant: (at: number, process: OperatorProcess, point?: string) => void = () => undefined) {
+  async type(
+    line: string,
+    onInstant: (at: number, process: OperatorProcess, point?: string) => void = () => undefined,
+  ) {
     const { simulation } = this.site
     let at = 0
     simulation.onInstant = (process, point) => {
@@ -84,7 +87,12 @@ export class Story {
       ...(deployed(site.state) ? ['Cilium is still installed'] : []),
       ...onCilium.map(({ name }) => `${name} is not on flannel`),
       ...runningPodFaults(site.state, nodes),
-      ...Object.values(newPodFaults(site.state, nodes.map(({ name }) => name))),
+      ...Object.values(
+        newPodFaults(
+          site.state,
+          nodes.map(({ name }) => name),
+        ),
+      ),
     )
   }
 
@@ -115,7 +123,9 @@ export async function storyOf(seed: number): Promise<Story> {
   const [stopAt, isKilled] = [between(random, 0, instants), between(random, 0, 2) > 0]
   const first = oneOf(random, Object.keys(edits))
   // Each of those that change the release would look like the run's harm to the other.
-  const others = Object.keys(edits).filter((one) => one !== first && !(ofRelease.includes(first) && ofRelease.includes(one)))
+  const others = Object.keys(edits).filter(
+    (one) => one !== first && !(ofRelease.includes(first) && ofRelease.includes(one)),
+  )
   const planned = [first, ...(between(random, 0, 2) === 0 ? [oneOf(random, others)] : [])].map((name) => ({
     name,
     node: oneOf(random, Object.keys(site.state.nodes)),
