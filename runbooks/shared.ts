@@ -9,7 +9,6 @@ import { builtin, onRollback, stagesOf, standingOf, valuesOverridden } from '../
 export const datastoreBackup = [
   builtin['etcd-snapshot'](), // with etcd: take a snapshot, check it, and copy it to the operator's machine
   builtin['sqlite-backup'](), // with SQLite: copy the database to the operator's machine, and check it
-  builtin['database-confirmed'](), // with an external database: check that the inventory names the operator's own backup
   builtin['database-backup'](), // with an external database: copy only the server token
 ]
 

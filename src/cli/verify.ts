@@ -27,6 +27,8 @@ import { openForReading } from './session.ts'
 import { personAt } from './terminal.ts'
 import { watch } from './watching.ts'
 
+const stateTested = about('state-tested', 'the cluster works at the end of the measurement')
+
 interface Flags extends WatchFlags {
   baseline?: string
   verbose?: true
@@ -137,7 +139,7 @@ export async function verifyAfterWatching(
     )
   } catch (error) {
     if (!(error instanceof FailedError)) throw error
-    const notTested = about('state-tested', 'the cluster works at the end of the measurement').unknown(
+    const notTested = stateTested.unknown(
       `not tested: ${error.message}`,
       'when the nodes and the API answer again, run migrate verify again',
     )

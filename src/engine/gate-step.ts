@@ -15,6 +15,8 @@ import { untilStopped, WaitStopped } from './operator.ts'
 import { awaiting, isUnexplained, limitAfterProgress, newFindings, retries } from './patience.ts'
 import { deletion, refuseObstacle, type Session, stopRun } from './session.ts'
 
+export const factsRead = { id: 'facts-read', title: 'the cluster can be read' } as const
+
 /**
  * Checks until nothing blocks. Pre-flight gates in a row judge one reading, as they do in a plan, until one of them has to wait.
  * @throws BlockedError with what blocks and is not in progress, or with what still blocks when the time is up
@@ -132,8 +134,13 @@ async function read<Facts, World>(
     if (!(error instanceof MigrateError) || ends) throw error
     const { host } = error.context
     const target = host === undefined ? {} : { target: host }
-    const unread = { id: 'facts-read', title: 'the cluster can be read', level: 'unknown' } as const
-    return { ...unread, detail: messageOf(error), ...target, inProgress: 'migrate is trying to read it again' }
+    return {
+      ...factsRead,
+      level: 'unknown',
+      detail: messageOf(error),
+      ...target,
+      inProgress: 'migrate is trying to read it again',
+    }
   }
 }
 

@@ -79,8 +79,8 @@ function phasesOf(parts: RunbookParts, context: RunbookContext): engine.Phase<Fa
   const all = lists.flat().map(({ step }) => step)
   const judging = (one: Listed): Listed[] => {
     if (!isPlace(one.step)) return [{ ...one, step: accepting(one.step, context.inventory) }]
-    const isFirst = all.find((step) => isPlace(step) && step.id === one.step.id) === one.step
-    const step = isFirst ? withRules(one.step, all, context, isIncident) : null
+    const isLast = all.findLast((step) => isPlace(step) && step.id === one.step.id) === one.step
+    const step = isLast ? withRules(one.step, all, context, isIncident) : null
     return step ? [{ ...one, step }] : []
   }
   const kept = lists.map((list) => list.flatMap(judging))

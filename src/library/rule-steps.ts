@@ -48,12 +48,17 @@ export function withRules(
   isIncident: boolean,
 ): Gate | null {
   const at = all.indexOf(step)
+  const own = rules.filter((rule) => rule.step === step.id)
   const changes = (steps: typeof all) => steps.filter((one) => one.kind === 'change')
-  const effects = changes(all.slice(at)).flatMap((one) =>
+  const toCome = changes(all.slice(at)).flatMap((one) =>
     one.effects && one.when?.(context.facts) !== false ? one.effects : [],
   )
+  // A runbook that names the step wants it for steps of its own, whose effects are not known.
+  const isNamed = !isIncident && all.findIndex(({ id }) => id === step.id) < at
+  const isUnused = !own.some((rule) => isAbout(rule, new Set(toCome)))
+  const effects = isNamed && isUnused ? own.flatMap(({ about }) => about.slice(0, 1)) : toCome
   const run = { ...atStart(context, effects), ...presetIn(all), isIncident }
-  const shown = rules.filter((rule) => rule.step === step.id && isAbout(rule, run.effects))
+  const shown = own.filter((rule) => isAbout(rule, run.effects))
   const due = rulesFor(shown, run)
   if (shown.length === 0) return null
   return {

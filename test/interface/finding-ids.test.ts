@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { findingsInSource } from '../../packaging/reference/findings.ts'
+import { allFindings } from '../../packaging/reference/findings.ts'
 import { idOfFormerTitle, titlesById } from '../../src/model/earlier-releases/findings.ts'
 import { unpack } from '../stored/samples.ts'
 
 test('a check has the id that earlier releases gave to its title', () => {
-  const known = findingsInSource().filter(({ title }) => idOfFormerTitle(title) !== 'other')
+  const known = allFindings.filter(({ title }) => idOfFormerTitle(title) !== 'other')
   expect(known.length).toBeGreaterThan(100)
   expect(known.filter(({ id, title }) => id !== idOfFormerTitle(title))).toEqual([])
 })

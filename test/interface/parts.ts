@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url'
 import type { Command } from 'commander'
 import { z } from 'zod'
 import manifest from '../../package.json' with { type: 'json' }
-import { findingsInSource } from '../../packaging/reference/findings.ts'
+import { allFindings } from '../../packaging/reference/findings.ts'
 import { jsonSchemas } from '../../packaging/reference/json-schemas.ts'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { exitCodes, InputError } from '../../src/base/errors.ts'
@@ -15,6 +15,7 @@ import * as library from '../../src/index.ts'
 import { inventorySchema } from '../../src/inventory/schema.ts'
 import { tables } from '../../src/library/builtin.ts'
 import { fromAnyState } from '../../src/library/for-engine.ts'
+import { rules } from '../../src/library/rule-steps.ts'
 import * as steps from '../../src/library/steps.ts'
 import { idAmong } from '../../src/moves/stages/earlier-releases/former-ids.ts'
 import { eventKinds, eventLineSchema } from '../../src/report/json-renderer.ts'
@@ -112,6 +113,15 @@ const builtinParts = (): string[] =>
       ...(options ? keysOf(options) : []).map((key) => `builtin ${id} ${key}`),
     ])
 
+/** Inventories hold these names. The manual lists those that no rule has. */
+function harmParts(): string[] {
+  const rows = readFileSync(`${root}/docs/findings.md`, 'utf8')
+    .split('## Ids')[0]
+    .match(/^\| `.*?` \|/gm)
+  const others = rows.join('').match(/(?<=`)[^`|,]+(?=`)/g)
+  return [...rules.flatMap(({ accepts = {} }) => Object.keys(accepts)), ...others].map((name) => `harm ${name}`)
+}
+
 /** Short answers have no schema, and most need a cluster. Their keys stand in one line of the source. */
 function shortAnswers(): string[] {
   const source = globSync('src/cli/*.ts', { cwd: root }).map((file) => readFileSync(`${root}/${file}`, 'utf8'))
@@ -174,7 +184,8 @@ export async function parts(): Promise<string[]> {
     ),
     ...keysOf(planSchema).map((key) => `json plan ${key}`),
     ...eventKinds.flatMap((kind) => keysOf(eventLineSchema(kind)).map((key) => `json ${kind} ${key}`)),
-    ...findingsInSource().map(({ id }) => `finding ${id}`),
+    ...allFindings.map(({ id }) => `finding ${id}`),
+    ...harmParts(),
     ...shortAnswers(),
     ...(await printedParts()),
   ]

@@ -3,7 +3,9 @@ import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { InputError } from '../../src/base/errors.ts'
 import { plan } from '../../src/engine/planner.ts'
+import { defineRunbook, phase } from '../../src/library/authoring.ts'
 import { tables } from '../../src/library/builtin.ts'
+import { fromAnyState } from '../../src/library/for-engine.ts'
 import { builtin, isDone, onRollback } from '../../src/library/steps.ts'
 import { runbookOf, runbookOfRun } from '../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
@@ -50,4 +52,15 @@ test('the order seed is flannel-first in a stored plan, and is refused in a new 
   const stored = { ...plan(runbook, { order: 'flannel-first' }, context.facts, {}), params: { order: 'seed' } }
   expect(runbookOfRun(stored, someInventory, undefined).parseParams(stored.params)).toEqual({ order: 'flannel-first' })
   expect(() => runbook.parseParams(stored.params)).toThrow(/flannel-first/)
+})
+
+test('a runbook gets the checks that its effects need, and those that it names, at their place', () => {
+  const idsOf = (steps) => {
+    const own = defineRunbook({ name: 'own', description: 'Ours', phases: () => [phase('all', 'All', steps)] })
+    const phases = fromAnyState(own, someInventory).phases({}, context.facts)
+    return phases.flatMap(({ steps }) => steps.map(({ id }) => id))
+  }
+  expect(idsOf([builtin.images()])).toEqual(['images'])
+  expect(idsOf([builtin.images(), builtin['cluster-whole']()])).toEqual(['images', 'cluster-whole'])
+  expect(idsOf([builtin['etcd-snapshot']()])).toContain('cluster-whole')
 })

@@ -278,7 +278,8 @@ describe('P18 catches a planted mistake', () => {
   test('an agent enforces no policy when its node switches', async () => {
     const simulation = at('proved')
     simulation.state.cilium.enforcing.a1 = false
-    await go(simulation, 'forward', 'switch')
+    const provedOnce: Alter = (context) => withSteps(context, (step) => ({ ...step, isPrecondition: undefined }))
+    await go(simulation, 'forward', 'switch', provedOnce)
     expect(broken(simulation)).toEqual(['P18: no policy was enforced for shop/db-1'])
   })
 })

@@ -11,6 +11,8 @@ import { about } from '../../model/steps/finding.ts'
 import type { World } from '../../model/steps/world.ts'
 import { netfilterPurged, purgeOf } from './purge.ts'
 
+const flannelGone = about('flannel-gone', 'nothing of flannel and kube-router is left')
+
 interface FlannelChange {
   links: string[]
   paths: string[]
@@ -77,7 +79,7 @@ export function leftoversGone(facts: Facts): Finding[] {
   // Without sandboxes, none counts as stale.
   const unread = lostValues(facts, true)['cni.configMap'] ? { sandboxes: null } : {}
   return Object.values(facts.nodes).map((node) => {
-    const here = about('flannel-gone', 'nothing of flannel and kube-router is left').on(node.name)
+    const here = flannelGone.on(node.name)
     const rules = (['kube-router', 'flannel', 'cni-migrate'] as const).flatMap((owner) => {
       const left = purgeOf({ ...node, ...unread }, owner)
       return left ? [netfilterPurged.render(left).summary] : []

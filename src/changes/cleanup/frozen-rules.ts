@@ -10,6 +10,8 @@ import { about } from '../../model/steps/finding.ts'
 import type { World } from '../../model/steps/world.ts'
 import { changeRules, changeSets, netfilterPurged, type PurgeChange, purgeOf } from './purge.ts'
 
+const kubeRouterGoneCheck = about('kube-router-gone', 'nothing of kube-router is left')
+
 /**
  * Removes kube-router's rules and ipsets where its controller was switched off earlier and left them (k3s#7244). K3s would not
  * write them again, so undo restores them from the run's backup, each in its old place.
@@ -24,7 +26,7 @@ export const frozenRulesPurged: Operation<Facts, World, undefined, PurgeChange> 
 /** Per node: whether nothing of kube-router is left, and nothing has written its rules again. */
 export function kubeRouterGone(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map((node) => {
-    const here = about('kube-router-gone', 'nothing of kube-router is left').on(node.name)
+    const here = kubeRouterGoneCheck.on(node.name)
     const left = purgeOf(node, 'kube-router')
     return left === null
       ? here.fine('no rules or ipsets')

@@ -8,6 +8,8 @@ import { together } from '../../model/steps/shared-reads.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
 import type { World } from '../../model/steps/world.ts'
 
+const policyMaps = about('policy-maps', "the kernel enforces the policies that Cilium's agents report")
+
 /*
  * Measured with 1.18: 2 to 11 of 60 forbidden pairs connected for minutes, while the endpoints said "Enabled"
  * (cilium#37724, #40357, #47062).
@@ -107,7 +109,7 @@ export async function settlePolicyMaps(world: World, task: TaskContext, among?: 
 
 /** Whether the kernel enforces what Cilium's agents say, as far as rules for every port go. */
 export function policyMapsFinding(facts: Facts): Finding {
-  const here = about('policy-maps', "the kernel enforces the policies that Cilium's agents report")
+  const here = policyMaps
   if (!facts.kube.reachable) return here.unknown(noApi, 'when the API answers, run the command again')
   const all = facts.kube.cilium.agents.map(({ node }) => node)
   if (all.length === 0) return here.fine('Cilium does not run')

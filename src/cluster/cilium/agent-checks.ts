@@ -3,9 +3,12 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { ciliumProblem, linksProblem, nodesOfAgents } from './health.ts'
 
+const ciliumAgents = about('cilium-agents', 'every node has a Cilium agent')
+const ciliumHealthy = about('cilium-healthy', 'Cilium is healthy where it runs')
+
 /** Whether Cilium's DaemonSet covers every node. A node without an agent would keep its old routes. */
 export function agentsEverywhere({ kube, nodes }: Facts): Finding[] {
-  const here = about('cilium-agents', 'every node has a Cilium agent')
+  const here = ciliumAgents
   const [desired, wanted] = [kube.cilium.daemonSet?.desired ?? 0, Object.keys(nodes).length]
   if (desired >= wanted) return [here.fine(`${desired} agents`)]
   return [
@@ -20,7 +23,7 @@ export const readAgentLog = "read the agents' log: kubectl -n kube-system logs -
 
 /** Whether Cilium's agents are ready on the nodes where they run so far, and their tunnels are up. */
 export function agentsHealthy(facts: Facts, tunnelPort: number): Finding[] {
-  const here = about('cilium-healthy', 'Cilium is healthy where it runs')
+  const here = ciliumHealthy
   const values = facts.kube.cilium.chart?.values ?? ''
   const names = nodesOfAgents(facts, values)
   const problem = ciliumProblem(facts, values) ?? linksProblem(facts, tunnelPort, names)

@@ -12,6 +12,11 @@ import { readAgentLog } from './agent-checks.ts'
 import { linksProblem, routingProblem } from './health.ts'
 import { networkOf } from './kept-range.ts'
 
+const ciliumRoutes = about('cilium-routes', "every node has routes to the other nodes' pods")
+const ciliumTunnel = about('cilium-tunnel', "Cilium's tunnel is up on every node")
+const noPodOnCiliumCheck = about('no-pod-on-cilium', 'no pod is on Cilium yet')
+const podsOnCiliumCheck = about('pods-on-cilium', 'every pod is on Cilium')
+
 export type Network = 'cilium' | 'flannel'
 
 /** Ready sandboxes on this network. Pods with hostNetwork have no network namespace, and never move. */
@@ -93,7 +98,7 @@ export function podsOnCilium(
   names: readonly string[] = Object.keys(facts.nodes),
 ): Finding[] {
   const pods = names.map((name) => {
-    const here = about('pods-on-cilium', 'every pod is on Cilium').on(name)
+    const here = podsOnCiliumCheck.on(name)
     const problem = podsProblem(facts, name, 'cilium', move, [])
     return problem === null ? endpointsListed(here, facts, name) : here.blocks(problem, seeEvents)
   })
@@ -108,7 +113,7 @@ export const seeEvents = "read the pods' events: kubectl get events -A --field-s
 function nodesConnected(facts: Facts, tunnelPort: number): Finding {
   const { config } = facts.kube.cilium
   if (config?.['routing-mode'] === 'native') {
-    const here = about('cilium-routes', "every node has routes to the other nodes' pods")
+    const here = ciliumRoutes
     if (config['auto-direct-node-routes'] === 'false')
       return here.unsure(
         'Cilium is not set up to write these routes, so migrate did not check them',
@@ -117,7 +122,7 @@ function nodesConnected(facts: Facts, tunnelPort: number): Finding {
     const problem = routingProblem(facts, 'native', tunnelPort)
     return problem === null ? here.fine('native routing') : here.blocks(problem, readAgentLog)
   }
-  const here = about('cilium-tunnel', "Cilium's tunnel is up on every node")
+  const here = ciliumTunnel
   if (config?.['tunnel-protocol'] === 'geneve') {
     const down = Object.values(facts.nodes).find(
       ({ network }) => !network.links.some(({ name, up }) => name === 'cilium_geneve' && up),
@@ -138,7 +143,7 @@ function nodesConnected(facts: Facts, tunnelPort: number): Finding {
  * that never starts can have any address.
  */
 export function noPodOnCilium({ nodes }: Facts, move: Move): Finding[] {
-  const here = about('no-pod-on-cilium', 'no pod is on Cilium yet')
+  const here = noPodOnCiliumCheck
   const silent = Object.values(nodes).filter(({ sandboxes }) => sandboxes === null)
   if (silent.length > 0)
     return [

@@ -4,6 +4,8 @@ import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, orFine } from '../../model/steps/finding.ts'
 import type { Disk, Eviction } from './host.ts'
 
+const roomLeftCheck = about('room-left', 'no disk and no /run is filling up')
+
 export const MiB = 1024 ** 2
 export const inMiB = (bytes: number): string => `${Math.round(bytes / MiB)} MiB`
 
@@ -43,7 +45,7 @@ const leastFreeShareOfRun = 0.2
 
 /** It only warns: the move may not be the cause, and nothing has failed yet. */
 export function roomLeft(facts: Facts): Finding[] {
-  const check = about('room-left', 'no disk and no /run is filling up')
+  const check = roomLeftCheck
   const nodes = Object.values(facts.nodes)
   const found = nodes.flatMap((node) => {
     const { name, host } = node

@@ -20,6 +20,9 @@ import { harmWithout, type NeededPath } from './needs.ts'
 import { linkOf } from './portmap-link.ts'
 import { valueAt } from './value-checks.ts'
 
+const cniConfigTrimmed = about('cni-config-trimmed', "no value that migrate set makes Cilium's agents warn")
+const valuesKeptCheck = about('values-kept', 'Cilium has the values that this cluster needs')
+
 type Config = Readonly<Record<string, string>>
 export type LostValues = Partial<Record<NeededPath, unknown>>
 
@@ -148,7 +151,7 @@ export const tunnelPortOf = (facts: Facts, planned: number): number => {
 export function valuesKept(facts: Facts, cilium: CiliumSettings): Finding[] {
   const config = configOf(facts)
   if (config === null) return []
-  const here = about('values-kept', 'Cilium has the values that this cluster needs')
+  const here = valuesKeptCheck
   const lost = lostValues(facts, cilium.allowClearText === true)
   const port = tunnelPortOf(facts, cilium.tunnelPort)
   const usesPortmap = config['cni-chaining-mode'] === 'portmap' || lost['cni.chainingMode'] !== undefined
@@ -168,7 +171,7 @@ export function valuesKept(facts: Facts, cilium: CiliumSettings): Finding[] {
         'take extraInitContainers from the files of an earlier migrate export, or add the plugin by hand on each new node: docs/after-the-move.md#new-nodes',
       ),
     config['cni-config']?.endsWith('\n') === true &&
-      about('cni-config-trimmed', "no value that migrate set makes Cilium's agents warn").warns(
+      cniConfigTrimmed.warns(
         'extraConfig.cni-config ends with a line break, so each agent logs "Mismatch found", and cilium connectivity test fails for that. Traffic is not affected',
         'in Cilium\'s values, change "cni-config: |" to "cni-config: |-". If K3s manages the release: kubectl -n kube-system edit helmchart cilium',
       ),

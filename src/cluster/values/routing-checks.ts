@@ -6,6 +6,9 @@ import type { RoutingMode } from '../cilium/health.ts'
 import { routingProblem } from '../cilium/health.ts'
 import { configProblem } from './routing-values.ts'
 
+const ciliumConfig = about('cilium-config', "the ConfigMap cilium-config matches the release's values")
+const routingMode = about('routing-mode', 'every node has the interfaces and routes of its routing mode')
+
 export const notNative: Check = about('routing-not-native', 'Cilium does not route natively')
 
 /** Whether Cilium uses its tunnel, or is not installed. @param why what goes wrong with native routing */
@@ -27,12 +30,8 @@ export function routingInForce(
   values: string,
 ): Finding[] {
   return [
-    about('routing-mode', `every node has the interfaces and routes of the mode ${mode}`).blocksIf(
-      routingProblem(facts, mode, tunnelPort),
-      readAgentLog,
-      mode,
-    ),
-    about('cilium-config', "the ConfigMap cilium-config matches the release's values").blocksIf(
+    routingMode.blocksIf(routingProblem(facts, mode, tunnelPort), readAgentLog, mode),
+    ciliumConfig.blocksIf(
       configProblem(facts.kube.cilium.config, values),
       'find out who changed the ConfigMap: kubectl -n kube-system get configmap cilium-config -o yaml --show-managed-fields',
       mode,

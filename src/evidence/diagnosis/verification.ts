@@ -28,6 +28,8 @@ import { chartPodsReady } from '../../moves/stages/chart-pods.ts'
 import { stage } from '../../moves/stages/stage.ts'
 import { checkReads, checkTraffic } from '../../traffic/check.ts'
 
+const recordedBefore = about('recorded-before', 'the cluster was recorded before')
+
 /** What `verification` needs of the cluster as it is now. */
 export const verifiedFamilies = (changed: readonly string[] = []): FamilyName[] => [
   ...checkReads(changed).filter((family) => family !== 'handover'),
@@ -101,7 +103,7 @@ export const verified = (inventory: Inventory): GateBody => ({
   check(now, { before }) {
     if (before === undefined)
       return [
-        about('recorded-before', 'the cluster was recorded before').unknown(
+        recordedBefore.unknown(
           'this run has no record of the cluster before its first change',
           'make a new plan and run it: migrate run',
         ),

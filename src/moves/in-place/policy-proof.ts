@@ -9,6 +9,8 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 
+const handoverPolicyMaps = about('handover-policy-maps', 'the policy maps in the kernel match the NetworkPolicies')
+
 interface Known {
   pod: KubePod
   identity: number
@@ -65,7 +67,7 @@ function differences(evaluator: Evaluator, own: Known, direction: Direction, pee
 }
 
 export function policyMapsAgree(facts: Facts): Finding {
-  const here = about('handover-policy-maps', 'the policy maps in the kernel match the NetworkPolicies')
+  const here = handoverPolicyMaps
   const unread = Object.values(facts.nodes).filter(({ endpoints }) => endpoints == null)
   if (unread.length > 0)
     return here.unknown(

@@ -9,6 +9,11 @@ import { about, firstFew } from '../../model/steps/finding.ts'
 import { notAdopted } from './adopted.ts'
 import { notSwitched } from './switched.ts'
 
+const handoverEndpoints = about('handover-endpoints', 'every pod has a ready Cilium endpoint')
+const handoverSwitched = about('handover-switched', 'every node is switched to Cilium')
+const handoverTunnel = about('handover-tunnel', "large packets pass through Cilium's tunnel")
+const keeperWorks = about('keeper-works', "migrate's keeper service (cni-migrate-handover) works")
+
 const readKeeperLog = 'on that node: journalctl -u cni-migrate-handover'
 
 /** An agent or an API that restarts causes errors for less than this. */
@@ -21,7 +26,7 @@ export const keeperRecovered = about('keeper-recovered', "migrate's keeper servi
 export function keepersWork({ nodes }: Facts): Finding[] {
   return Object.values(nodes).flatMap(({ name, handover }) => {
     if (!handover) return []
-    const here = about('keeper-works', "migrate's keeper service (cni-migrate-handover) works").on(name)
+    const here = keeperWorks.on(name)
     const { keeperRuns, error } = handover
     if (!keeperRuns) return here.blocks('cni-migrate-handover.service does not run', readKeeperLog)
     if (!error) return here.fine('no error since the boot')
@@ -37,7 +42,7 @@ export function keepersWork({ nodes }: Facts): Finding[] {
 
 export function endpointsReady(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map(({ name, endpoints, handover }) => {
-    const here = about('handover-endpoints', 'every pod has a ready Cilium endpoint').on(name)
+    const here = handoverEndpoints.on(name)
     if (!handover) return here.blocks('cni-migrate-handover.service is not installed', 'migrate rollback')
     const ofPods = (endpoints ?? []).filter(({ pod }) => pod !== null)
     const unready = ofPods.flatMap(({ pod, ready }) => (ready || pod === null ? [] : [pod]))
@@ -59,7 +64,7 @@ export function endpointsReady(facts: Facts): Finding[] {
 export function tunnelsPassLargePackets(facts: Facts, tunnelPort: number): Finding[] {
   const isEncrypted = backendOf(facts) === 'wireguard-native'
   const judge = ({ name, handover }: NodeFacts): Finding => {
-    const here = about('handover-tunnel', "large packets pass through Cilium's tunnel").on(name)
+    const here = handoverTunnel.on(name)
     const peers = (wanted: string) =>
       Object.entries(handover?.tunnels ?? {}).flatMap(([peer, result]) => (result === wanted ? [peer] : []))
     const [passed, stuck, unknown] = [peers('passed'), peers('stuck'), peers('unknown')]
@@ -91,7 +96,7 @@ export function tunnelsPassLargePackets(facts: Facts, tunnelPort: number): Findi
 }
 
 export function allOnCilium(facts: Facts): Finding {
-  const here = about('handover-switched', 'every node is switched to Cilium')
+  const here = handoverSwitched
   const left = notSwitched(facts)
   return left.length === 0
     ? here.fine(`${Object.keys(facts.nodes).length} nodes`)

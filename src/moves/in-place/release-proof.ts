@@ -8,13 +8,20 @@ import { about, firstFew } from '../../model/steps/finding.ts'
 import { podLinks } from './facts.ts'
 import { routerOf } from './layout.ts'
 
+const handoverDryRun = about('handover-dry-run', "Cilium's programs drop what policies forbid")
+const handoverFilter = about('handover-filter', "the tc filter of migrate runs before Cilium's program")
+const handoverMark = about('handover-mark', "Cilium lets the kubelet's probes through")
+const handoverRoom = about('handover-room', 'Cilium will handle no packet before the switch')
+const handoverTable = about('handover-table', "open connections can be handed over to Cilium's connection table")
+const handoverTried = about('handover-tried', 'this release of Cilium was tried on the nodes')
+
 const otherRelease =
   'no packet has gone through Cilium yet. Roll back (migrate rollback), and set another cilium.version. Or choose a move that restarts the pods: set cilium.podCidr to a free range'
 
 /** Before any pod is adopted: a program that is not behind our filter would get the pod's packets at once. */
 export function roomForFlannel({ nodes, kube }: Facts): Finding[] {
   return Object.values(nodes).map(({ name, handover, network }) => {
-    const here = about('handover-room', 'Cilium will handle no packet before the switch').on(name)
+    const here = handoverRoom.on(name)
     const priority = handover?.filterPriority
     if (priority === undefined)
       return {
@@ -53,7 +60,7 @@ const tableProblems: Readonly<Record<string, string>> = {
 }
 
 function tableFits(node: NodeFacts): Finding {
-  const here = about('handover-table', "open connections can be handed over to Cilium's connection table").on(node.name)
+  const here = handoverTable.on(node.name)
   const [result = ''] = results(node, 'table')
   if (result === 'same') return here.fine('three entries were written, and cilium-dbg read them back')
   const problem = tableProblems[result]
@@ -63,7 +70,7 @@ function tableFits(node: NodeFacts): Finding {
 }
 
 function filterFirst(node: NodeFacts): Finding[] {
-  const here = about('handover-filter', "the tc filter of migrate runs before Cilium's program").on(node.name)
+  const here = handoverFilter.on(node.name)
   const [result] = results(node, 'filters')
   if (result === 'first') return [here.fine('on the interface of every pod')]
   if (result === 'behind')
@@ -78,7 +85,7 @@ function filterFirst(node: NodeFacts): Finding[] {
 }
 
 function nodeKnown(node: NodeFacts): Finding[] {
-  const here = about('handover-mark', "Cilium lets the kubelet's probes through").on(node.name)
+  const here = handoverMark.on(node.name)
   const [result] = results(node, 'from-node')
   if (result === undefined) return []
   return [
@@ -90,7 +97,7 @@ function nodeKnown(node: NodeFacts): Finding[] {
 
 /** One node is enough, because all run the same programs. */
 function policiesHold(nodes: readonly NodeFacts[], { kube }: Facts): Finding[] {
-  const here = about('handover-dry-run', "Cilium's programs drop what policies forbid")
+  const here = handoverDryRun
   const dropping = nodes.filter((node) => results(node, 'forbidden').includes('dropped'))
   const open = nodes.find((node) => results(node, 'forbidden').includes('passed'))
   const probesFollow =
@@ -131,7 +138,7 @@ export function releaseSupportsSwitch(facts: Facts): Finding[] {
   const nodes = Object.values(facts.nodes).filter(({ handover }) => handover?.tried)
   if (nodes.length === 0)
     return [
-      about('handover-tried', 'this release of Cilium was tried on the nodes').unsure(
+      handoverTried.unsure(
         "an earlier release of migrate planned this run, without the step that tests Cilium's release",
       ),
     ]

@@ -10,6 +10,8 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { podLinks } from './facts.ts'
 
+const podEndpoints = about('pod-endpoints', 'every pod has its Cilium endpoint')
+
 export const trialFinding: Finding = about('in-trial', 'the cluster is in the trial').fine(
   'the pods use Cilium; flannel stays ready as a fallback',
 )
@@ -31,7 +33,7 @@ export const afterSwitchBack = [
 /** By what the agents say. The API lists an endpoint for a while after an agent has lost it. */
 export function everyPodHasEndpoint({ kube, nodes }: Facts): Finding[] {
   return Object.values(nodes).map(({ name, endpoints, sandboxes, handover }) => {
-    const here = about('pod-endpoints', 'every pod has its Cilium endpoint').on(name)
+    const here = podEndpoints.on(name)
     if (!endpoints) return here.unknown("Cilium's agent did not list its endpoints", readAgentLog)
     const known = new Set(endpoints.map(({ pod }) => pod))
     // Pods end while the cluster is read. Their interfaces are read last.

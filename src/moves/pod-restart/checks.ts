@@ -7,13 +7,17 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { about } from '../../model/steps/finding.ts'
 import { podsOnFlannelProblem } from './to-flannel.ts'
 
+const ciliumGone = about('cilium-gone', 'nothing of Cilium is left')
+const flannelTunnel = about('flannel-tunnel', "flannel's tunnel is up")
+const podsOnFlannelCheck = about('pods-on-flannel', 'every pod is on flannel')
+
 /** Per node: whether flannel's tunnel is up, every pod is on flannel, and nothing of Cilium is left. */
 export function podsOnFlannel(facts: Facts): Finding[] {
   const [own = flannelBridge] = backends[backendOf(facts)].links ?? []
   return Object.values(facts.nodes).flatMap(({ name, network }) => {
-    const tunnel = about('flannel-tunnel', "flannel's tunnel is up").on(name)
-    const pods = about('pods-on-flannel', 'every pod is on flannel').on(name)
-    const leftovers = about('cilium-gone', 'nothing of Cilium is left').on(name)
+    const tunnel = flannelTunnel.on(name)
+    const pods = podsOnFlannelCheck.on(name)
+    const leftovers = ciliumGone.on(name)
     const isUp = network.links.some((link) => link.name === own && link.up)
     const problem = podsOnFlannelProblem(facts, name, [])
     const left = ciliumAbsent.diff(facts, name, undefined)

@@ -29,6 +29,8 @@ import {
   unrecorded,
 } from '../../model/steps/finding.ts'
 
+const localNodePorts = about('local-node-ports', "pods reach other nodes' NodePorts")
+
 type Service = Facts['kube']['services'][number]
 
 const named = (services: readonly Service[]) => firstFew(services.map(({ namespace, name }) => `${namespace}/${name}`))
@@ -98,11 +100,7 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
 }
 
 /** For native routing beside kube-proxy: docs/traffic.md#with-native-routing */
-export function localNodePortsLost(
-  facts: Facts,
-  recorded: Facts['flows'],
-  here: About = about('local-node-ports', "pods reach other nodes' NodePorts"),
-): Finding[] {
+export function localNodePortsLost(facts: Facts, recorded: Facts['flows'], here: About = localNodePorts): Finding[] {
   const { services, nodes } = facts.kube
   if (nodes.length < 2) return []
   const local = services.filter(({ localOnly, ports }) => localOnly && ports.some(({ nodePort }) => nodePort))

@@ -24,6 +24,8 @@ import { stillStarting } from '../../traffic/in-progress.ts'
 import { trafficGate } from '../../traffic/waiting.ts'
 import { joinedNodes } from './joined.ts'
 
+const kubeProxyGone = about('kube-proxy-gone', "no node has kube-proxy's rules")
+
 /** From here on nothing reads these rules. */
 const kubeProxyRules: ChangeBody = guardedRules({
   ...onEveryNode,
@@ -70,12 +72,12 @@ export const kubeProxySteps = {
     reads: ['k3s', 'kube', 'netfilter', 'sandboxes'],
     check: (facts) => [
       ...flagsInForce(facts),
-      about('kube-proxy-gone', "no node has kube-proxy's rules").blocksIf(
+      kubeProxyGone.blocksIf(
         isDone(facts, [kubeProxyRules]) ? null : "kube-proxy's rules are there again, so a kube-proxy still runs",
         'look for a kube-proxy outside K3s: kubectl get daemonsets -A',
       ),
       ...joinedNodes({ nodes: Object.values(facts.nodes) }, facts.kube).map((node) =>
-        about('kube-proxy-gone', "no node has kube-proxy's rules").unsure(
+        kubeProxyGone.unsure(
           `${node} joined the cluster while K3s restarted, and may still run kube-proxy`,
           `restart ${node}`,
         ),

@@ -24,6 +24,8 @@ import { nothingNeedsCilium, withoutCiliumReads } from '../../moves/preflight/wi
 import { trafficGate } from '../../traffic/waiting.ts'
 import { ciliumAgentsRemoved, ciliumReleaseDeleted, ciliumsAddon } from './forced-removal.ts'
 
+const ciliumCrashCause = about('cilium-crash-cause', 'the cause of the crashes is fixed')
+
 /** Long enough to walk to a power switch, or to be let into the server room. */
 const patienceMinutes = 60
 
@@ -120,7 +122,7 @@ export const recoverySteps = {
     check: (_facts, _records, notes) => {
       const errors = Object.entries(notes).flatMap(([key, message]) => (key.startsWith(agentErrors) ? [message] : []))
       return [
-        about('cilium-crash-cause', 'the cause of the crashes is fixed').warns(
+        ciliumCrashCause.warns(
           errors.length > 0
             ? errors.join('; ')
             : 'no node had a log of the crashes. Usually the agents could not reach the API at their configured address, or their tunnel port was in use',

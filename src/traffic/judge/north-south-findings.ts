@@ -12,6 +12,10 @@ import type { Explain } from './known-causes.ts'
 import { countOf, pathsText } from './path-text.ts'
 import { edited, forEachWhy, ifAny, intendedFindings } from './wording.ts'
 
+const waysCompared = about('ways-compared', 'every traffic path into and out of the cluster was compared')
+const waysTried = about('ways-tried', 'every traffic path was tested')
+const waysTriedAgain = about('ways-tried-again', 'all traffic paths that worked were tested again')
+
 type NorthSouth = Judged<'north-south'>
 
 /** `look`: where to begin if the cause is not known. */
@@ -110,7 +114,7 @@ export function northSouthFindings(all: readonly NorthSouth[], explain: Explain)
         ),
     ),
     ...ifAny(gone, () =>
-      about('ways-tried-again', 'all traffic paths that worked were tested again').warns(
+      waysTriedAgain.warns(
         `${gone.length} of the traffic paths that worked could not be tested again, because a pod or an object is gone or not ready: ${pathsText(gone)}`,
         'make sure that this is intended',
       ),
@@ -141,14 +145,12 @@ export function beyondLimits(now: Facts): Finding[] {
       : [`migrate tests at most ${mostExtensions} aggregated APIs`]),
     ...(count('webhook', 'api-server') < mostExtensions ? [] : [`migrate tests at most ${mostExtensions} webhooks`]),
   ]
-  return limits.length === 0
-    ? []
-    : [about('ways-tried', 'every traffic path was tested').unsure(limits.join('; '), tryYourself)]
+  return limits.length === 0 ? [] : [waysTried.unsure(limits.join('; '), tryYourself)]
 }
 
 /** Says what can't be compared, if an earlier release made the record. */
 export const unrecordedNorthSouth = (before: Facts): Finding =>
-  about('ways-compared', 'every traffic path into and out of the cluster was compared').unsure(
+  waysCompared.unsure(
     `an earlier release of migrate recorded the state before the move. That record lacks traffic from pods to nodes, ingresses, aggregated APIs, webhooks, and ports ${before.entrances ? 'from inside the cluster' : 'on nodes and load balancers'}`,
     'read the findings about what fails now, and test your applications',
   )

@@ -8,6 +8,9 @@ import { type Path, pairText } from '../probes/pairs.ts'
 import { isBroken, type Judged } from './judge.ts'
 import { edited, forEachWhy, ifAny, intendedFindings } from './wording.ts'
 
+const pairsHalfOpen = about('pairs-half-open', 'forbidden connections get no answer')
+const pairsNewlyDenied = about('pairs-newly-denied', 'connections that policies forbid no longer work')
+
 type Pair = Judged<'pair'>
 
 export const pairsKept = about('pairs-kept', 'the tested connections that worked before still work')
@@ -36,7 +39,7 @@ export function pairFindings(pairs: readonly Pair[]): Finding[] {
     ),
     ...intendedFindings(pairsKept, pairs),
     ...ifAny(edited(pairs, 'forbidden'), (some) =>
-      about('pairs-newly-denied', 'connections that policies forbid no longer work').warns(
+      pairsNewlyDenied.warns(
         `${some.length} connections worked before, because policies were not enforced for them. NetworkPolicies forbid them: ${listed(some)}`,
         'make sure that no application needs these connections',
       ),
@@ -73,7 +76,7 @@ function openedPairs(opened: readonly Pair[]): Finding[] {
 
 export const halfOpenPairs = (pairs: readonly Path[]): Finding[] =>
   ifAny(pairs, (some) =>
-    about('pairs-half-open', 'forbidden connections get no answer').harms(
+    pairsHalfOpen.harms(
       [policySkippedOnce],
       `${some.length} forbidden connections got a TCP handshake, and nothing more: ${listed(some)}. ${faultAfterItself.what}`,
       faultAfterItself.fix,

@@ -14,6 +14,8 @@ import { halfOpenPairs } from './pair-findings.ts'
 import { pathsText } from './path-text.ts'
 import { ifAny, intendedFindings } from './wording.ts'
 
+const policiesEnforced = about('policies-enforced', 'NetworkPolicies are enforced')
+
 export const allowedWork = about('pairs-allowed', 'connections that policies allow work')
 export const dnsAnswers = about('dns', 'the cluster DNS answers pods of every namespace')
 export const hostPorts = about('host-ports', 'host ports forward to their pods')
@@ -104,7 +106,7 @@ export function policyFindings(all: readonly Judged<'policy' | 'dns' | 'host-por
     ...ifAny(
       pairs.filter(({ edit }) => edit?.reason === 'policy-unknown'),
       (some) =>
-        about('policies-enforced', 'NetworkPolicies are enforced').unsure(
+        policiesEnforced.unsure(
           `${some.length} connections were not checked, because a CiliumNetworkPolicy or CiliumClusterwideNetworkPolicy selects their pods`,
           'test these policies yourself',
         ),
