@@ -58,11 +58,11 @@ export const cilium: Project = {
       ],
       ours: 'src/cluster/cilium/release-table.ts',
     },
-    { paths: ['Documentation/operations/performance/tuning.rst'], ours: 'src/cluster/values/chart/node-rules.ts' },
+    { paths: ['Documentation/operations/performance/tuning.rst'], ours: 'src/cluster/chart/node-rules.ts' },
     { paths: [`${chart}/values.yaml`, `${chart}/templates/validate.yaml`], ours: 'src/cluster/values/' },
     {
       paths: [`${chart}/templates/cilium-configmap.yaml`, `${chart}/templates/cilium-agent/daemonset.yaml`],
-      ours: 'src/cluster/values/chart/agent-flags.ts',
+      ours: 'src/cluster/values/agent-flags.ts',
     },
     { paths: ['bpf/lib/common.h'], ours: 'node-program/internal/cilium/layout.go' },
     { paths: ['pkg/policy/mapstate.go'], ours: 'allPods in src/moves/in-place/policy-proof.ts' },

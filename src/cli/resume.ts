@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { trialStep } from '../moves/in-place/checkpoints.ts'
+import { trialStep } from '../moves/checkpoints.ts'
 import { lastStep, resumeJob, supersedeEnded } from '../run/jobs.ts'
 import { refuseUnjudged } from '../run/timed-trial.ts'
 import { driveAsking } from './accepting.ts'

@@ -1,5 +1,5 @@
 import { StoppedError } from '../engine/operator.ts'
-import { catchesUp } from '../moves/in-place/checkpoints.ts'
+import { catchesUp } from '../moves/checkpoints.ts'
 import { takeOverText } from '../report/take-over-text.ts'
 import type { Job } from '../run/jobs.ts'
 import type { CommonOptions } from './call.ts'

@@ -1,11 +1,11 @@
 /** Our own steps, by their ids. */
 
 import { z } from 'zod'
+import { backupSteps } from '../changes/backup/steps.ts'
 import { flannelSteps } from '../changes/cleanup/flannel-steps.ts'
 import { kubeRouterSteps } from '../changes/cleanup/kube-router-steps.ts'
 import { loadBalancerSteps } from '../changes/load-balancer/steps.ts'
 import { reconnectSteps } from '../changes/release/reconnect-steps.ts'
-import { backupSteps } from '../cluster/datastore/steps.ts'
 import { hostSteps } from '../cluster/host/needs.ts'
 import { quietSteps } from '../cluster/pods/steps.ts'
 import { policySteps } from '../cluster/policies/steps.ts'

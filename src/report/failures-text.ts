@@ -1,7 +1,6 @@
 /** The connections that fail, in words: for diagnose, baseline, verify and the report. */
 import { visible } from '../base/visible.ts'
-import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
-import type { WorkloadChange } from '../evidence/observed/compare.ts'
+import type { WorkloadChange } from '../evidence/baseline/observed/compare.ts'
 import {
   type Connection,
   type FailureKind,
@@ -9,7 +8,8 @@ import {
   failureKinds,
   type Trace,
   type Trouble,
-} from '../evidence/observed/schema.ts'
+} from '../evidence/baseline/observed/schema.ts'
+import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
 import { firstFew } from '../model/steps/finding.ts'
 import { counted, paragraph, type TextOptions } from './table.ts'
 

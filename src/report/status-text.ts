@@ -6,7 +6,7 @@ import { lastInForce, nextCommands, reachableCheckpoints, rollbackTowards } from
 import type { RunSummary } from '../engine/run-store.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { isRollbackNote } from '../model/steps/on-rollback.ts'
-import { beforeSwitch, restsInTrial, restsSwitchedBack } from '../moves/in-place/checkpoints.ts'
+import { beforeSwitch, restsInTrial, restsSwitchedBack } from '../moves/checkpoints.ts'
 import { afterSwitchBack, afterTrial, switchedBack, trialFinding } from '../moves/in-place/trial.ts'
 import { stageOrder } from '../moves/stages/stages.ts'
 import { indentedTable, paragraph } from './table.ts'

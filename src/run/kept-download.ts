@@ -1,7 +1,7 @@
 /** A run keeps the chart that a repository gave at its start, and uses that copy when the repository no longer does. */
 import type { Nodes } from '../access/ssh/node.ts'
 import { MigrateError } from '../base/errors.ts'
-import { type Helm, helmHere } from '../cluster/values/chart/helm.ts'
+import { type Helm, helmHere } from '../cluster/chart/helm.ts'
 import { CLUSTER, type Plan } from '../engine/model.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import type { Backups, World } from '../model/steps/world.ts'

@@ -13,6 +13,11 @@ test('no imports form a circle', () => {
   expect(circles(new Map(files.map((file) => [file, readFileSync(file, 'utf8')])))).toEqual([])
 })
 
+test.each(['moves', 'cluster', 'evidence'])('the folders within %s form no circle', (layer) => {
+  const texts = new Map(globSync(`src/${layer}/**/*.ts`).map((file) => [file, readFileSync(file, 'utf8')]))
+  expect(circles(texts, (file) => file.split('/').slice(0, 3).join('/'))).toEqual([])
+})
+
 test('a circle through types is found', () => {
   const texts = new Map([
     ['src/top.ts', "import { a } from './a.ts'\nimport { b } from './sub/b.ts'"],

@@ -83,17 +83,21 @@ export function brokenRules(file: string, text: string): string[] {
 /**
  * One circle of imports for each that a walk closes. Biome finds those of values, and not those through types.
  * @param texts by paths relative to the repository
+ * @param partOf what counts as one, such as a file's folder
  */
-export function circles(texts: ReadonlyMap<string, string>): string[][] {
+export function circles(texts: ReadonlyMap<string, string>, partOf = (file: string) => file): string[][] {
+  const uses = new Map<string, Set<string>>()
+  for (const [file, text] of texts)
+    for (const [, used] of text.matchAll(/\bfrom '(\.[^']+)'$/gm))
+      uses.getOrInsert(partOf(file), new Set()).add(partOf(join(file, '..', used)))
   const found: string[][] = []
   const walked = new Set<string>()
   function walk(file: string, above: readonly string[]): void {
     if (above.includes(file)) found.push(above.slice(above.indexOf(file)))
     if (walked.has(file)) return
     walked.add(file)
-    for (const [, used] of texts.get(file)?.matchAll(/\bfrom '(\.[^']+)'$/gm) ?? [])
-      walk(join(file, '..', used), [...above, file])
+    for (const used of uses.get(file) ?? []) if (used !== file) walk(used, [...above, file])
   }
-  for (const file of texts.keys()) walk(file, [])
+  for (const file of uses.keys()) walk(file, [])
   return found
 }

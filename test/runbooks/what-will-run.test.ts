@@ -12,7 +12,7 @@ import { stagesOf } from '../../src/moves/stages/stages.ts'
 import { valueSets } from '../../src/moves/stages/value-sets.ts'
 import { choose, planFrom } from '../../src/run/planning.ts'
 import { choosePaths } from '../../src/traffic/probes/node-paths.ts'
-import { contextWith } from '../cluster/values/chart/context.ts'
+import { contextWith } from '../cluster/chart/context.ts'
 import { onCilium } from '../support/hosts.ts'
 import { valuesFit } from '../support/stage-rules.ts'
 

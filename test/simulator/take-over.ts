@@ -3,7 +3,7 @@
 import { inheritedJournal } from '../../src/engine/inherit.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
 import { inventoryWithoutSecrets } from '../../src/model/facts/secrets.ts'
-import { catchesUp } from '../../src/moves/in-place/checkpoints.ts'
+import { catchesUp } from '../../src/moves/checkpoints.ts'
 import { planTakeOver } from '../../src/run/take-over-plan.ts'
 import type { Base } from './base.ts'
 import { accessOf, readerOf } from './operator/context.ts'

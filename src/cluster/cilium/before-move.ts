@@ -4,8 +4,6 @@ import type { Rule, Situation } from '../../model/rules/rule.ts'
 
 export const isMove = ({ allEffects }: Situation): boolean => allEffects.has('switches-pods')
 
-export const trialRuns = ({ effects }: Situation): boolean => effects.has('ends-trial') && !effects.has('switches-pods')
-
 const ofApi: readonly FamilyName[] = ['kube', 'obstacles']
 
 const withoutRun = (now: Facts, { nodes }: Facts): Facts => ({

@@ -1,4 +1,4 @@
-/** What this release of Cilium needs of each kernel. host/kernel-checks.ts has what every release needs. Pure. */
+/** What this release of Cilium needs of each kernel. moves/preflight/kernel-checks.ts has what every release needs. Pure. */
 import semver from 'semver'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'

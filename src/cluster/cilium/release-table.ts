@@ -100,7 +100,7 @@ export const ignoresApiServerUrls = traced('<1.18.0', { until: ['b91e17fb32f'] }
 /** CiliumLoadBalancerIPPool exists only as v2alpha1. */
 export const hasOnlyAlphaPools = traced('<1.18.0', { until: ['791e41224c3'] })
 
-// Which values the agent takes. values/chart/agent-rules.ts has the rules, and their sources.
+// Which values the agent takes. chart/agent-rules.ts has the rules, and their sources.
 
 /** `nodePort.enabled` gives this part of kube-proxy's replacement. */
 export const servesNodePortsAlone = traced('<1.19.0', { until: ['feb9903b154'] })

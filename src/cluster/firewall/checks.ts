@@ -7,7 +7,7 @@ import { about, firstFew, orFine, withAccepted, withCommands } from '../../model
 import { ciliumPodRanges, installedPool } from '../cilium/kept-range.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
-import { usesWireguard } from '../values/chart/agent-flags.ts'
+import { usesWireguard } from '../values/agent-flags.ts'
 import { isNative } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { valuesAsked } from '../values/ports.ts'

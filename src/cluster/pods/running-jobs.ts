@@ -5,10 +5,10 @@
 
 import type { KubeFacts, KubePod } from '../../access/kube/facts.ts'
 import type { Finding } from '../../engine/model.ts'
+import { trialRuns } from '../../model/rules/effects.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { minutes } from '../../model/steps/step.ts'
-import { trialRuns } from '../cilium/before-move.ts'
 import { namespacedName } from './namespaced-name.ts'
 import { hasEnded } from './readiness.ts'
 import { flowNameOf } from './workload.ts'

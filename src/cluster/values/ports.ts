@@ -1,7 +1,7 @@
 /** The ports between nodes that the person's values need, beyond those of the move. Pure. */
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Backend } from '../flannel/network.ts'
-import { flagsExpected, usesWireguard, withFlags } from './chart/agent-flags.ts'
+import { flagsExpected, usesWireguard, withFlags } from './agent-flags.ts'
 import { wireguardPort } from './like-flannel.ts'
 import { isOn, type Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'

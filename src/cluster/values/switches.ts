@@ -1,5 +1,5 @@
 /** One setting of the agent, however the values give it. Pure. */
-import { allFlagsIn } from './chart/agent-flags.ts'
+import { allFlagsIn } from './agent-flags.ts'
 import type { Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 

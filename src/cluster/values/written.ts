@@ -5,7 +5,7 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import { merged } from '../../inventory/values-file/wanted.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { chartVersionOf } from '../cilium/standing.ts'
-import type { ChartFacts } from './chart/facts.ts'
+import type { ChartFacts } from './chart-facts.ts'
 import { differences, isSameValue, taken, unquoted, type Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 

@@ -1,5 +1,4 @@
 import { z } from 'zod'
-import { compareWorkloads, workloadChangeSchema } from '../observed/compare.ts'
 import { type Block, sum } from '../statistics/blocks.ts'
 import { compareCounts, sumsOf } from '../statistics/comparisons.ts'
 import {
@@ -24,6 +23,7 @@ import {
   pairVerdicts,
 } from './compare-pairs.ts'
 import type { Evidence } from './evidence.ts'
+import { compareWorkloads, workloadChangeSchema } from './observed/compare.ts'
 
 /** One figure of the whole cluster in two periods. */
 const comparedSchema = <T>(figure: z.ZodType<T>) =>

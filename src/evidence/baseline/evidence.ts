@@ -3,7 +3,7 @@ import { factsSchema } from '../../collect/schema.ts'
 import { flowsSchema } from '../../traffic/flows/facts.ts'
 import { attemptClasses } from '../../traffic/probes/facts.ts'
 import { pairSchema, pairSorts } from '../../traffic/probes/pairs.ts'
-import { observedSchema, traceSchema } from '../observed/schema.ts'
+import { observedSchema, traceSchema } from './observed/schema.ts'
 
 const milliseconds = z.number()
 const count = z.int().nonnegative()

@@ -6,9 +6,9 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { ChosenPair } from '../../traffic/probes/candidates.ts'
 import { pairId, uniquePairs, withoutQuestion } from '../../traffic/probes/pairs.ts'
 import { sourcesOf } from '../../traffic/probes/representatives.ts'
-import { workloadOfPod } from '../observed/failures.ts'
-import { hasEnded, isInRollout, type PodLife, workloadName } from '../observed/pod-lives.ts'
 import type { Series } from './evidence.ts'
+import { workloadOfPod } from './observed/failures.ts'
+import { hasEnded, isInRollout, type PodLife, workloadName } from './observed/pod-lives.ts'
 
 const isPod = (end: string) => !end.includes(':')
 

@@ -8,8 +8,8 @@ import type { RecordedFlow } from '../../traffic/flows/facts.ts'
 import { enforcerOf } from '../../traffic/probes/candidates.ts'
 import { askProbe } from '../../traffic/probes/requests.ts'
 import { isExcluded, isExcludedStop } from '../../traffic/probes/spared.ts'
-import { hasEnded, type PodWatch, workloadName } from '../observed/pod-lives.ts'
 import type { FreshPod } from './evidence.ts'
+import { hasEnded, type PodWatch, workloadName } from './observed/pod-lives.ts'
 import { messageOf, pause, type WatchTime } from './watch-time.ts'
 
 /** From being assigned to a node until its network is ready. Images are pulled later. */

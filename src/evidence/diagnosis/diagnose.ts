@@ -1,7 +1,13 @@
 import { z } from 'zod'
 import type { Evidence } from '../baseline/evidence.ts'
-import { connectionsOf, standingOf } from '../observed/failures.ts'
-import { type Connection, connectionName, connectionSchema, failedOf, troubleSchema } from '../observed/schema.ts'
+import { connectionsOf, standingOf } from '../baseline/observed/failures.ts'
+import {
+  type Connection,
+  connectionName,
+  connectionSchema,
+  failedOf,
+  troubleSchema,
+} from '../baseline/observed/schema.ts'
 import { type Cause, confidences, type Diagnosis, diagnosisSchema, moveEffects, type Rule } from './diagnosis.ts'
 import { flannelLeftovers } from './flannel-leftovers.ts'
 import { freshPods } from './fresh-pods.ts'

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { Evidence } from '../baseline/evidence.ts'
-import type { Connection } from '../observed/schema.ts'
+import type { Connection } from '../baseline/observed/schema.ts'
 
 /** A number that a finding rests on. */
 const figureSchema = z.object({

@@ -1,6 +1,6 @@
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Evidence } from '../baseline/evidence.ts'
-import type { Connection } from '../observed/schema.ts'
+import type { Connection } from '../baseline/observed/schema.ts'
 import type { Advice, Cause } from './diagnosis.ts'
 
 /** NFLOG has only a sample, which a busy forbidden client can fill. The counters miss nothing, but name only one end. */

@@ -1,6 +1,7 @@
-import { workloadName } from '../observed/pod-lives.ts'
+import { hostNetworkRules } from '../../cluster/policies/host-network-rules.ts'
+import { workloadName } from '../baseline/observed/pod-lives.ts'
 import type { Cause } from './diagnosis.ts'
-import { fixesFor, hostNetworkRules } from './host-network-policies.ts'
+import { fixesFor } from './host-network-policies.ts'
 
 /** A policy knows a source by its pod's address, but a hostNetwork pod sends from its node's. */
 export const hostNetworkTarpit: Cause = {

@@ -4,7 +4,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { destinationText, socketText } from '../../traffic/probes/pairs.ts'
 import { isWary } from '../../traffic/probes/spared.ts'
 import type { Evidence, PodNetwork } from '../baseline/evidence.ts'
-import { workloadOfPod } from '../observed/failures.ts'
+import { workloadOfPod } from '../baseline/observed/failures.ts'
 import {
   type Advice,
   confidenceOf,

@@ -1,7 +1,7 @@
 import type { Evidence } from '../baseline/evidence.ts'
+import { workloadOfPod } from '../baseline/observed/failures.ts'
+import { failedOf } from '../baseline/observed/schema.ts'
 import { burstsOf, summarizeBursts } from '../baseline/patterns.ts'
-import { workloadOfPod } from '../observed/failures.ts'
-import { failedOf } from '../observed/schema.ts'
 import { coincidence, cronJobShares, type FailuresAndEvents, reconcileCauses } from './coincidence.ts'
 import {
   type Advice,

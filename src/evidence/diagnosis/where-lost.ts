@@ -1,7 +1,7 @@
 /** Causes that follow from where the packets were last seen. They explain only what no closer cause does. */
 import type { Evidence } from '../baseline/evidence.ts'
-import { isToClusterDns } from '../observed/failures.ts'
-import { type Connection, failedOf } from '../observed/schema.ts'
+import { isToClusterDns } from '../baseline/observed/failures.ts'
+import { type Connection, failedOf } from '../baseline/observed/schema.ts'
 import type { Advice, Cause } from './diagnosis.ts'
 import { isRefusedByKubeRouter } from './fresh-pods.ts'
 

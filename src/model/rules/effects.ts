@@ -74,3 +74,6 @@ export const changeNodes: readonly Effect[] = [
 /** A run for a cluster that Cilium may have broken. */
 export const isRepair = ({ allEffects }: { allEffects: ReadonlySet<Effect> }): boolean =>
   allEffects.has('removes-leftovers') || allEffects.has('repairs-routing')
+
+export const trialRuns = ({ effects }: { effects: ReadonlySet<Effect> }): boolean =>
+  effects.has('ends-trial') && !effects.has('switches-pods')

@@ -1,12 +1,12 @@
 /** What the trial does not show of the cluster after the commit (docs/traffic.md#what-the-commit-changes). Pure. */
 
-import { trialRuns } from '../../cluster/cilium/before-move.ts'
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import { isVpnClient } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { policiesOf } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { trialRuns } from '../../model/rules/effects.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, orFine } from '../../model/steps/finding.ts'
 import { flowName } from '../../traffic/flows/names.ts'

@@ -2,16 +2,9 @@
 import { hasBtf, kernelHasBtf, kernelVersion, newEnough } from '../../cluster/cilium/kernel-checks.ts'
 import { ipv6StaysOff, staysOff } from '../../cluster/firewall/ipv6-off.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
-import {
-  bpfMounted,
-  hasBpfMount,
-  hasOptions,
-  kernelOptions,
-  rpFilter,
-  sparesPackets,
-} from '../../cluster/host/kernel-checks.ts'
 import { btfNeed } from '../../cluster/values/btf.ts'
 import type { Rule } from '../../model/rules/rule.ts'
+import { bpfMounted, hasBpfMount, hasOptions, kernelOptions, rpFilter, sparesPackets } from './kernel-checks.ts'
 
 export const kernelsFit: Rule = {
   checks: [newEnough, hasOptions, hasBtf, hasBpfMount],

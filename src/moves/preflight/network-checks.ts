@@ -7,7 +7,7 @@ import { nodeAddresses, type OwnPort, otherNodesRefused } from '../../cluster/fi
 import { flannelBridge, flannelVxlan } from '../../cluster/flannel/names.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { clusterDevice } from '../../cluster/host/cluster-device.ts'
-import { usesWireguard } from '../../cluster/values/chart/agent-flags.ts'
+import { usesWireguard } from '../../cluster/values/agent-flags.ts'
 import { tunnelPortOf, valuesAsked } from '../../cluster/values/ports.ts'
 import type { Finding, NodeCommand } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'

@@ -10,7 +10,7 @@ import {
   type Port,
   type Reference,
   titleOf,
-} from '../../cluster/values/chart/objects.ts'
+} from '../../cluster/values/chart-objects.ts'
 import type { Values } from '../../cluster/values/paths.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'

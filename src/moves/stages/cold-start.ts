@@ -1,12 +1,12 @@
 /** What an agent needs to start must not need Cilium. Pure. */
 
 import ipaddr from 'ipaddr.js'
+import { alwaysPulledIn } from '../../cluster/chart/manifests.ts'
 import { localApi as apiReached } from '../../cluster/k3s/api-checks.ts'
 import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
 import { virtualApiAddresses } from '../../cluster/k3s/virtual-address.ts'
-import { alwaysPulledIn } from '../../cluster/values/chart/manifests.ts'
-import { answerTo, type LookUp, settingIn } from '../../cluster/values/chart/objects.ts'
+import { answerTo, type LookUp, settingIn } from '../../cluster/values/chart-objects.ts'
 import { servesServices } from '../../cluster/values/datapath.ts'
 import { wordsAt } from '../../cluster/values/devices.ts'
 import { hasMove } from '../../cluster/values/ends.ts'

@@ -1,6 +1,6 @@
 /** helm overwrites what `cilium config set` or kubectl has changed in the ConfigMap cilium-config. Pure. */
 
-import type { Rendering } from '../../cluster/values/chart/facts.ts'
+import type { Rendering } from '../../cluster/values/chart-facts.ts'
 import { routingConfig } from '../../cluster/values/routing-values.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'

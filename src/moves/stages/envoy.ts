@@ -1,9 +1,9 @@
 /** Envoy carries nothing until an HTTP policy, an ingress or a gateway uses it. */
 
 import { isEnvoy } from '../../changes/release/start-watch.ts'
-import { proxiedPolicies, proxyLostNames, redirectsByNetfilter } from '../../cluster/host/proxy-users.ts'
+import { proxyRemoved } from '../../cluster/chart/node-rules.ts'
 import { podGettingReady } from '../../cluster/pods/starting.ts'
-import { proxyRemoved } from '../../cluster/values/chart/node-rules.ts'
+import { proxiedPolicies, proxyLostNames, redirectsByNetfilter } from '../../cluster/policies/proxy-users.ts'
 import { valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'

@@ -2,7 +2,7 @@
 
 import { minorOf } from '../../cluster/cilium/release-table.ts'
 import { seriesOf } from '../../cluster/cilium/releases.ts'
-import { answerTo, type ObjectRef } from '../../cluster/values/chart/objects.ts'
+import { answerTo, type ObjectRef } from '../../cluster/values/chart-objects.ts'
 import { isOn } from '../../cluster/values/paths.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'

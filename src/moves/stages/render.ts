@@ -8,17 +8,11 @@ import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
 import type { Ended } from '../../base/program.ts'
 import { parseYaml, yamlText } from '../../base/yaml-text.ts'
-import {
-  type ChartKeys,
-  keysOfChart,
-  keysOnTheWay,
-  keyWith,
-  unreadKeys,
-} from '../../cluster/values/chart/chart-keys.ts'
-import { type ChartFacts, chartSchema, type Rendering } from '../../cluster/values/chart/facts.ts'
-import { type Helm, helmHere, helmOn } from '../../cluster/values/chart/helm.ts'
-import { readManifests } from '../../cluster/values/chart/manifests.ts'
-import { lookUp } from '../../cluster/values/chart/objects.ts'
+import { type ChartKeys, keysOfChart, keysOnTheWay, keyWith, unreadKeys } from '../../cluster/chart/chart-keys.ts'
+import { type Helm, helmHere, helmOn } from '../../cluster/chart/helm.ts'
+import { readManifests } from '../../cluster/chart/manifests.ts'
+import { type ChartFacts, chartSchema, type Rendering } from '../../cluster/values/chart-facts.ts'
+import { lookUp } from '../../cluster/values/chart-objects.ts'
 import { sha256 } from '../../engine/json.ts'
 import { readOwnFile } from '../../engine/own-file.ts'
 import { isHarmlessFlag } from '../../inventory/harmless-values.ts'

@@ -1,7 +1,6 @@
 /** What a change between a tunnel and native routing needs, and what it cuts. Pure. */
 
 import { changesMtuOfRunningPods } from '../../cluster/cilium/release-table.ts'
-import { nodesBehindGateway } from '../../cluster/host/segment.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { isOfServiceLb, isVpnClient, type Pod } from '../../cluster/pods/turns.ts'
@@ -11,6 +10,7 @@ import { clientsKeptInTunnel } from '../../cluster/policies/node-ports.ts'
 import { hasMove, isNative, valuesAtEnd } from '../../cluster/values/ends.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { podsInRange } from '../../cluster/values/pod-range-checks.ts'
+import { nodesBehindGateway } from '../../cluster/values/segment.ts'
 import { alwaysDangerous, type Danger, dangersIn } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'

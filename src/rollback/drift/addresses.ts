@@ -13,7 +13,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule, Situation } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
-import { addressesEnd } from '../../moves/preflight/without-cilium.ts'
+import { addressesEnd } from '../without-cilium.ts'
 import { leavesCilium } from './added-since.ts'
 
 const checked = about('addresses-back', 'LoadBalancer Services keep an address')

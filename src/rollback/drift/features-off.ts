@@ -1,11 +1,11 @@
 /** What the owner has built since a run on a feature that the undo of its stages switches off. Pure. */
 
+import type { Problem } from '../../cluster/chart/agent-rules.ts'
+import { gatewayServices } from '../../cluster/chart/gateways.ts'
+import { proxyRemoved } from '../../cluster/chart/node-rules.ts'
+import { placementProblems } from '../../cluster/chart/placement.ts'
 import { installedValues } from '../../cluster/cilium/standing.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
-import type { Problem } from '../../cluster/values/chart/agent-rules.ts'
-import { gatewayServices } from '../../cluster/values/chart/gateways.ts'
-import { proxyRemoved } from '../../cluster/values/chart/node-rules.ts'
-import { placementProblems } from '../../cluster/values/chart/placement.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { writtenValues } from '../../cluster/values/written.ts'
 import type { Finding } from '../../engine/model.ts'

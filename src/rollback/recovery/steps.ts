@@ -20,8 +20,8 @@ import { minutes, onCluster, onNodes } from '../../model/steps/step.ts'
 import { sandboxesElsewhere } from '../../moves/pod-restart/to-flannel.ts'
 import { podsCanRestart } from '../../moves/preflight/pod-checks.ts'
 import { volumesKeepWorking } from '../../moves/preflight/volume-checks.ts'
-import { nothingNeedsCilium, withoutCiliumReads } from '../../moves/preflight/without-cilium.ts'
 import { trafficGate } from '../../traffic/waiting.ts'
+import { nothingNeedsCilium, withoutCiliumReads } from '../without-cilium.ts'
 import { ciliumAgentsRemoved, ciliumReleaseDeleted, ciliumsAddon } from './forced-removal.ts'
 
 const ciliumCrashCause = about('cilium-crash-cause', 'the cause of the crashes is fixed')

@@ -9,7 +9,7 @@ import type { Target } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { isRollbackNote } from '../../model/steps/on-rollback.ts'
 import type { Seen } from '../../model/steps/traits.ts'
-import { beforeSwitch } from '../../moves/in-place/checkpoints.ts'
+import { beforeSwitch } from '../../moves/checkpoints.ts'
 import { isIn, type Placed } from '../rounds/goal.ts'
 import type { Origin } from './origin.ts'
 

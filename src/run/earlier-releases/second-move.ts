@@ -2,7 +2,7 @@ import { isMigrated } from '../../cluster/cilium/standing.ts'
 import type { FoundStep } from '../../engine/inherit.ts'
 import type { Plan } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { isInPlace } from '../../moves/in-place/checkpoints.ts'
+import { isInPlace } from '../../moves/checkpoints.ts'
 import type { Progress, Sighting } from '../../rollback/take-over/progress.ts'
 
 /** Up to 0.17.2, a move in place could be planned for a cluster that had moved. */

@@ -7,7 +7,7 @@ import type { OpenedInventory } from '../../inventory/load.ts'
 import { withPodCidr } from '../../inventory/move.ts'
 import { type Inventory, inventorySchema } from '../../inventory/schema.ts'
 import { parsedYaml } from '../../model/facts/secrets.ts'
-import { isInPlace } from '../../moves/in-place/checkpoints.ts'
+import { isInPlace } from '../../moves/checkpoints.ts'
 import { keptApproved } from '../inventory-edits.ts'
 import { chartOfRun, keptValues, releaseOfPlan } from '../kept-files.ts'
 

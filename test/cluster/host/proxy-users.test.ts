@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
 import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
-import { kernelOptions } from '../../../src/cluster/host/kernel-checks.ts'
-import { nodeProblems } from '../../../src/cluster/values/chart/node-rules.ts'
+import { nodeProblems } from '../../../src/cluster/chart/node-rules.ts'
+import { kernelOptions } from '../../../src/moves/preflight/kernel-checks.ts'
 import { envoy } from '../../../src/moves/stages/envoy.ts'
 import { onCilium } from '../../support/hosts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 import { valuesFit } from '../../support/stage-rules.ts'
-import { contextWith } from '../values/chart/context.ts'
+import { contextWith } from '../chart/context.ts'
 
 const name = ['proxy-unreachable:shop/own']
 

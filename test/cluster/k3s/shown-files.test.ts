@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
-import { backupTaken } from '../../../src/cluster/datastore/backup-taken.ts'
+import { backupTaken } from '../../../src/changes/backup/backup-taken.ts'
 import { compared, supported, variableFor } from '../../../src/cluster/k3s/known-flags.ts'
 import { shownFile } from '../../../src/cluster/k3s/shown-files.ts'
 import { withShownArguments } from '../../../src/cluster/k3s/shown-flags.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { nodeProblems } from '../../../src/cluster/values/chart/node-rules.ts'
+import { nodeProblems } from '../../../src/cluster/chart/node-rules.ts'
 import { valuesAtEnd } from '../../../src/cluster/values/ends.ts'
 import { valuesAfterMove } from '../../../src/cluster/values/ordinary.ts'
 import { plan } from '../../../src/engine/planner.ts'

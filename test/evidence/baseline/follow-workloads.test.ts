@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { whileRunning, withoutEnded, withSuccessors } from '../../../src/evidence/baseline/follow-workloads.ts'
-import { lifeOf } from '../../../src/evidence/observed/pod-lives.ts'
+import { lifeOf } from '../../../src/evidence/baseline/observed/pod-lives.ts'
 import { fromMs, nodeOf, pod, series } from '../diagnosis/support/evidence.ts'
-import { livesOf, shop } from '../observed/some-traffic.ts'
+import { livesOf, shop } from './observed/some-traffic.ts'
 
 const endedMs = fromMs + 30_000
 const evidence = shop()

@@ -15,14 +15,14 @@ import { withRenderings } from '../../../src/moves/stages/render.ts'
 import { imagesToPull } from '../../../src/moves/stages/value-sets.ts'
 import { planAgain } from '../../../src/run/plan-check.ts'
 import { choose, planFrom, withChart } from '../../../src/run/planning.ts'
-import { contextWith } from '../../cluster/values/chart/context.ts'
+import { contextWith } from '../../cluster/chart/context.ts'
 import { helm } from '../../setup/tools.ts'
 import { someFacts } from '../../support/some-facts.ts'
 import { valuesFit } from '../../support/stage-rules.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'chart-'))
 const path = join(folder, 'cilium.tgz')
-execFileSync('tar', ['-czf', path, '-C', `${import.meta.dirname}/../../cluster/values/chart`, 'cilium'])
+execFileSync('tar', ['-czf', path, '-C', `${import.meta.dirname}/../../cluster/chart`, 'cilium'])
 const chart = { path, sha256: sha256(readFileSync(path)) }
 const withHelm = `${dirname(helm)}:${process.env.PATH}`
 afterAll(() => rmSync(folder, { recursive: true }))

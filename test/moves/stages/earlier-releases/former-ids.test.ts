@@ -4,7 +4,7 @@ import { continued } from '../../../../src/engine/earlier-releases/steps.ts'
 import { plan } from '../../../../src/engine/planner.ts'
 import { check } from '../../../../src/library/authoring.ts'
 import { fromAnyState } from '../../../../src/library/for-engine.ts'
-import { stepNamed } from '../../../../src/moves/in-place/checkpoints.ts'
+import { stepNamed } from '../../../../src/moves/checkpoints.ts'
 import { routingAsFormerly, servicesAsFormerly } from '../../../support/former-presets.ts'
 import { onCilium, wanting } from '../../../support/hosts.ts'
 
