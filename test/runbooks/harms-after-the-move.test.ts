@@ -20,6 +20,7 @@ import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { cluster, withRules } from '../cluster/firewall/cluster.ts'
 import { follow } from '../support/advice.ts'
 import { onCilium, wanting } from '../support/hosts.ts'
+import { beforeRestart } from '../support/rules.ts'
 import { begun, situationIn, stagesFit } from '../support/stage-rules.ts'
 
 const meta = { id: 'p', createdAt: '2026-11-21T10:00:00Z', toolVersion: '0', cluster: 'lab', inventoryDigest: 'd' }
@@ -158,13 +159,9 @@ test('so does an external address that only Cilium announces', () => {
 test('a unit that would kill the containers stops the commit, and a rollback spares its node', () => {
   const facts = cluster()
   facts.nodes.s1.unit.killMode = 'control-group'
-  const step = builtin['trial-holds']()(wanting(null, facts))
-  expect(
-    step
-      .check(facts, {}, {})
-      .filter(isBlocking)
-      .map(({ id }) => id),
-  ).toContain('k3s-stop-keeps-containers')
+  expect(beforeRestart(facts).filter(isBlocking)).toContainEqual(
+    expect.objectContaining({ id: 'k3s-stop-keeps-containers' }),
+  )
   expect(restartHarm(facts.nodes.s1, facts.kube)?.id).toBe('k3s-stop-keeps-containers')
 })
 

@@ -54,12 +54,16 @@ test('a rollback keeps what people have changed since the run', async () => {
   )
 })
 
-test('the rollback of a finished move names what its restarts would harm, and that of an unfinished move only what K3s would change', async () => {
+test('the rollback of a finished move names what its restarts would harm, and that of an interrupted move only what K3s would change', async () => {
   const base = await prepare({ ...scenarios[0], servers: 1, agents: 1, flags: 'config' })
   const unfinished = base.simulation.fork()
   expect(await arrive(unfinished, base, 'forward', base.run.plan.steps.at(-2).stepId)).toBe('arrived')
   const finished = unfinished.fork()
   expect(await arrive(finished, base, 'forward')).toBe('arrived')
+  const lastStep = `"stepId":"${base.run.plan.steps.at(-1).stepId}"`
+  unfinished.onInstant = (process) => unfinished.disk.journal.lines.at(-1).includes(lastStep) && process.die()
+  expect(await arrive(unfinished, base, 'forward')).toBe('killed')
+  unfinished.onInstant = () => undefined
   for (const { state } of [unfinished, finished]) {
     const { objects, nodes } = state
     nodes.s1.onDisk = { version: 'v1.32.1+k3s1', token: 'changed' }

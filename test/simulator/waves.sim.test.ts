@@ -155,7 +155,7 @@ test('a stage splits a numbered wave that has all hosts of a Service. kube-proxy
   expect(await go(simulation, 'back', undefined, { run })).toEqual({
     ended: 'arrived',
     cilium: 'a1 | a2 a4 | a3 | s1',
-    k3s: 's1 | a1 | a3 a4 | a2',
+    k3s: 's1 | a1 | a2 a4 | a3',
   })
 })
 

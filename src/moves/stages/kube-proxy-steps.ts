@@ -51,8 +51,10 @@ const staleRefusals = {
 export function servedAsBefore({ inventory, wave }: PlanningContext & { wave: Wave }): GateBody {
   const gate = trafficGate(inventory, wave.nodes)
   // The paths worked before the first node got the values. So advice about policies, or about accepting the loss, would mislead.
-  const advised = ({ fix, ...bare }: Finding): Finding =>
-    fix === undefined || (wave.number === 1 && isBlocking(bare) && !bare.accept) ? bare : { ...bare, fix }
+  const advised = (finding: Finding): Finding => {
+    const { fix: _, accept = [], ...bare } = finding
+    return wave.number === 1 && isBlocking(finding) && accept.every((name) => name.includes(' -> ')) ? bare : finding
+  }
   return {
     ...gate,
     reads: [...gate.reads, 'etcd'],
