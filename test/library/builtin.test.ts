@@ -6,6 +6,7 @@ import { plan } from '../../src/engine/planner.ts'
 import { defineRunbook, phase } from '../../src/library/authoring.ts'
 import { tables } from '../../src/library/builtin.ts'
 import { fromAnyState } from '../../src/library/for-engine.ts'
+import { places } from '../../src/library/rule-steps.ts'
 import { builtin, isDone, onRollback } from '../../src/library/steps.ts'
 import { runbookOf, runbookOfRun } from '../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
@@ -17,10 +18,11 @@ test('no two steps have the same id', () => {
   expect(ids.filter((id, at) => ids.indexOf(id) !== at)).toEqual([])
 })
 
-test('a search for an id finds its line in a runbook', () => {
+test('a search for an id finds its line in a runbook, unless effects bring the step', () => {
   const files = globSync(fileURLToPath(new URL('../../runbooks/*.ts', import.meta.url)))
   const text = files.map((file) => readFileSync(file, 'utf8')).join('')
-  expect(ids.filter((id) => !new RegExp(`(builtin|onRollback)(\\['${id}'\\]|\\.${id})\\(`).test(text))).toEqual([])
+  const named = ids.filter((id) => !places.some((place) => place.id === id))
+  expect(named.filter((id) => !new RegExp(`(builtin|onRollback)(\\['${id}'\\]|\\.${id})\\(`).test(text))).toEqual([])
 })
 
 test('a step of a wave has its number, and only its nodes', () => {

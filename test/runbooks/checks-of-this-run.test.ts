@@ -42,7 +42,8 @@ test.each([
 })
 
 test('WireGuard has its own port, interface and overhead', () => {
-  expect(said('wireguard-native')).toMatch(/cni0 or flannel-wg.*UDP 8473 and 51871.*1355 for pods/s)
+  for (const words of ['cni0 or flannel-wg', 'UDP 8473 and 51871', '1355 for pods'])
+    expect(said('wireguard-native')).toMatch(words)
   expect(said('wireguard-native', withVxlanTrouble)).toMatch(/blocks .*UDP port 51871/)
   expect(said('wireguard-native', withVxlanTrouble)).not.toMatch(/vmxnet3|flannel\.1/)
 })

@@ -162,7 +162,7 @@ test('a unit that would kill the containers stops the commit, and a rollback spa
   expect(beforeRestart(facts).filter(isBlocking)).toContainEqual(
     expect.objectContaining({ id: 'k3s-stop-keeps-containers' }),
   )
-  expect(restartHarm(facts.nodes.s1, facts.kube)?.id).toBe('k3s-stop-keeps-containers')
+  expect(restartHarm(facts.nodes.s1, facts.kube, wanting(null, facts).inventory)?.id).toBe('k3s-stop-keeps-containers')
 })
 
 test.each([

@@ -40,3 +40,7 @@ export function addressesCanMove(facts, inventory, now = facts) {
 
 /** The same run after its first changes. */
 export const begun = (run) => ({ ...run, made: [{ operation: 'backup.taken', target: 's1', change: {} }] })
+
+/** One rule, whether the values need its stage or not. */
+export const foundBy = (rule, context) =>
+  [rule.find(context.facts, atStart(context, rule.about), rule.checks[0])].flat()

@@ -103,7 +103,7 @@ export const k3sIsFound: Rule = {
   find: (now, run) => orFine([...otherDataDirs(now), ...(isRepair(run) ? [] : notOnPath(now))], dataDir, 'yes'),
   reason:
     "`migrate` looks for flannel's files, the token and the CNI folders only in K3s' default data directory. It calls `k3s` by its name.",
-  remedy: 'Move the folder to its default place, and link the program into `/usr/local/bin`.',
+  remedy: 'Move the folder to its default place, and put the program into `/usr/local/bin`.',
   restsOn: { own: 'the scripts that read a node, and the backups' },
   examples: [
     { fires: { 'a1.k3s.flags.data-dir': { value: '/data/k3s', from: 'config.yaml' } }, remedy: 'undo' },

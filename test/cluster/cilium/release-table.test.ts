@@ -35,7 +35,8 @@ const versionsIn = (source: string): string[] =>
 test('only the tables compare a version of Cilium with a number', () => {
   expect(versionsIn("lt(v, '1.18.0') || is(v, '>=1.19 <1.21') || lt(kubelet, '1.35.0')")).toHaveLength(2)
   const files = globSync('{src,runbooks}/**/*.ts').filter((file) => !file.startsWith('src/cluster/k3s/'))
-  expect(files.filter((file) => versionsIn(readFileSync(file, 'utf8')).length > 0).sort()).toEqual([
+  const withoutExamples = (file) => readFileSync(file, 'utf8').replaceAll(/^ {2}examples: .*?^\}/gms, '')
+  expect(files.filter((file) => versionsIn(withoutExamples(file)).length > 0).sort()).toEqual([
     'src/cluster/cilium/release-table.ts',
     'src/cluster/values/retired-keys.ts',
     // A stand-in for a version that the release does not name.

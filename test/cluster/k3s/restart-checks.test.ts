@@ -1,10 +1,9 @@
 import { describe, expect, test } from 'vitest'
-import { k3sVersion } from '../../../src/cluster/k3s/checks.ts'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { holdNeeded } from '../../../src/cluster/k3s/start-effects.ts'
 import { foundInPlace } from '../../runbooks/spoiled.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
-import { beforeRestart } from '../../support/rules.ts'
+import { beforeRestart, judged } from '../../support/rules.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const file = (path: string, sha256 = 'same', modifiedMs = 1_000) => ({ path, sha256, modifiedMs })
@@ -42,7 +41,10 @@ describe('another release on disk', () => {
   test('blocks the move, whose plan names the release that runs', () => {
     const facts = upgraded(cluster())
     expect(lines(foundInPlace(facts, keepInventory))).toEqual([blocker])
-    expect(k3sVersion(facts)[0]).toMatchObject({ level: 'fine', detail: 'v1.32.9+k3s1' })
+    expect(judged(['switches-pods'], facts).find(({ id }) => id === 'k3s-same-version')).toMatchObject({
+      level: 'fine',
+      detail: 'v1.32.9+k3s1',
+    })
   })
 })
 
@@ -59,7 +61,10 @@ test("an edit of K3s' own file is one finding, although the copies now differ to
 
 test.each([
   [corefile, /coredns \(data.Corefile\).* => .*coredns-custom/],
-  [{ what: 'StorageClass local-path', addon: 'local-storage', fields: ['a'] }, /touch .*local-storage.yaml.skip\. Or, if you accept/],
+  [
+    { what: 'StorageClass local-path', addon: 'local-storage', fields: ['a'] },
+    /touch .*local-storage.yaml.skip\. Or, if you accept/,
+  ],
   [{ what: 'NetworkPolicy shop/db', addon: 'apps', fields: ['spec.ingress'] }, /make it in .*manifests\/apps.yaml too/],
 ])('an edited object is named with a way to keep the edit: $what', (edited, warning) => {
   expect(said(cluster({ s3: [file('apps.yaml')] }, [edited]))).toEqual([expect.stringMatching(warning)])
@@ -75,7 +80,10 @@ test("an edit is safe only when every server skips K3s' own manifest", () => {
 
 test.each([
   ['coredns', [expect.stringMatching(/applies the manifest coredns.yaml again/)]],
-  ['metrics-server-deployment', [expect.stringMatching(/touch .*manifests\/metrics-server-deployment.yaml.skip\. Or, if you accept/)]],
+  [
+    'metrics-server-deployment',
+    [expect.stringMatching(/touch .*manifests\/metrics-server-deployment.yaml.skip\. Or, if you accept/)],
+  ],
   ['apps', []],
 ])('if the folder was emptied, K3s still applies its own manifests, and no others: %s', (addon, warnings) => {
   const facts = cluster({}, [{ ...corefile, addon }])
@@ -146,7 +154,9 @@ describe('what somebody has deleted', () => {
     expect(held(facts)).toEqual([
       expect.stringMatching(/^warns: .*deleted objects of traefik .HelmChart.. This run keeps/),
     ])
-    expect(said(facts)).toEqual([expect.stringMatching(/^blocks: .* => .*touch .*traefik.yaml.skip\. Or, if you accept/)])
+    expect(said(facts)).toEqual([
+      expect.stringMatching(/^blocks: .* => .*touch .*traefik.yaml.skip\. Or, if you accept/),
+    ])
   })
 
   test('is found beside other objects of its kind, and manifests of the owner are held anyway', () => {

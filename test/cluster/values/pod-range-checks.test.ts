@@ -27,7 +27,7 @@ eachIsTold([
       on('s2', (node) => node.network.udpPorts.push(4789))(facts)
     },
     'blocks',
-    /another program uses UDP port 8473/,
+    /another program uses UDP port 4789/,
   ],
 ])
 

@@ -7,12 +7,12 @@ import { ciliumValues } from '../../../src/cluster/values/values.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { parseValuesFile } from '../../../src/inventory/values-file/parse.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
-import { services } from '../../../src/moves/stages/services.ts'
 import { stagesOf } from '../../../src/moves/stages/stages.ts'
 import { follow } from '../../support/advice.ts'
 import { homePlan } from '../../support/home-plan.ts'
 import { onCilium, wanting } from '../../support/hosts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
+import { stagesFit } from '../../support/stage-rules.ts'
 
 const read = (annotations: object, spec: object) =>
   serviceFacts(service.parse({ metadata: { namespace: 'shop', name: 'near', annotations }, spec }))
@@ -56,8 +56,7 @@ test('PreferSameNode blocks the move before Cilium 1.20', async () => {
   expect(servicesChooseAlike.find(facts, { inventory: { cilium: { version: '1.20.0' } } })).toEqual([])
 })
 
-const atEndOfKubeProxy = (context) =>
-  services.check(context, context.facts).filter(({ id }) => id === 'distribution-kept')
+const atEndOfKubeProxy = (context) => stagesFit(context).filter(({ id }) => id === 'distribution-kept')
 
 test('on a cluster that has moved, the end of kube-proxy blocks until Cilium follows the hints', () => {
   const context = wanting({ kubeProxyReplacement: true }, structuredClone(onCilium({})))

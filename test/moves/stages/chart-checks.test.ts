@@ -111,9 +111,9 @@ test('a feature is compared with the kernel of each node', () => {
 
 test('cilium.values are judged without a values file, and without helm', () => {
   const values = { bpf: { masquerade: true } }
-  expect(problems(contextWith(null, { version: '1.18.6', values }))).toEqual([
-    expect.stringMatching(/^unknown values-chart not checked/),
+  expect(problems(contextWith(null, { version: '1.18.6', values })).toSorted()).toEqual([
     expect.stringMatching(/^blocks values-agents cilium.values in the inventory: bpf.masquerade needs/),
+    expect.stringMatching(/^unknown values-chart not checked/),
   ])
   expect(valuesFit(contextWith(null, { values })).filter(isBlocking)).toEqual([])
 })

@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest'
 import { bandwidthLimit } from '../../../src/access/kube/facts.ts'
 import type { Finding } from '../../../src/engine/model.ts'
-import { bandwidth, bandwidthSteps } from '../../../src/moves/stages/bandwidth.ts'
-import { envoy, envoyEverywhere } from '../../../src/moves/stages/envoy.ts'
+import { bandwidthManagerFits, bandwidthSteps } from '../../../src/moves/stages/bandwidth.ts'
+import { envoyEverywhere, nodesFitEnvoy } from '../../../src/moves/stages/envoy.ts'
 import { onCilium } from '../../support/hosts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
+import { foundBy } from '../../support/stage-rules.ts'
 
 const wanting = (values, facts = someFacts()) => {
   const wanted = { file: 'values.yaml', values, lines: {}, release: {} }
@@ -29,13 +30,15 @@ test.each([
   [{}, 'fq_codel', {}, /^unknown/],
 ])('the bandwidth manager on a kernel with %j and the queue %s', (options, queue, more, expected) => {
   const context = wanting({ bandwidthManager: { enabled: true, ...more } }, withKernel(options, queue))
-  expect(said(bandwidth.check?.(context, context.facts))).toEqual(one(expected))
+  expect(said(foundBy(bandwidthManagerFits, context))).toEqual(one(expected))
 })
 
 test('values that switch the bandwidth manager off name the limits that end', () => {
   const facts = structuredClone(onCilium({ bandwidthManager: { enabled: true } }))
   const names = () =>
-    bandwidth.check?.(wanting({ bandwidthManager: { enabled: false } }, facts), facts).flatMap(({ accept }) => accept)
+    foundBy(bandwidthManagerFits, wanting({ bandwidthManager: { enabled: false } }, facts)).flatMap(
+      ({ accept }) => accept,
+    )
   expect(names()).toEqual([])
   facts.kube.pods.find(({ namespace }) => namespace === 'shop').ownNetwork = bandwidthLimit
   expect(names()).toEqual(['bandwidth-limit:shop/web'])
@@ -50,9 +53,9 @@ test('a bandwidth manager that an agent has switched off does not pass for runni
 
 test("Envoy needs the kernel's redirection", () => {
   const facts = withKernel({})
-  expect(said(envoy.check?.(wanting({}, facts), facts))).toEqual(one(/^warns .*TPROXY/))
+  expect(said(foundBy(nodesFitEnvoy, wanting({}, facts)))).toEqual(one(/^warns .*TPROXY/))
   const elsewhere = wanting({ bpf: { tproxy: true } }, facts)
-  expect(said(envoy.check?.(elsewhere, facts))).toEqual(one(/^fine/))
+  expect(said(foundBy(nodesFitEnvoy, elsewhere))).toEqual(one(/^fine/))
 })
 
 test("Envoy's stage waits for a ready pod on every node", () => {

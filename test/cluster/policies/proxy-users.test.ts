@@ -2,10 +2,10 @@ import { expect, test } from 'vitest'
 import { ciliumPolicy, ciliumRulesOf } from '../../../src/access/kube/cilium-policy.ts'
 import { nodeProblems } from '../../../src/cluster/chart/node-rules.ts'
 import { kernelOptions } from '../../../src/moves/preflight/kernel-checks.ts'
-import { envoy } from '../../../src/moves/stages/envoy.ts'
+import { nodesFitEnvoy } from '../../../src/moves/stages/envoy.ts'
 import { onCilium } from '../../support/hosts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
-import { valuesFit } from '../../support/stage-rules.ts'
+import { foundBy, valuesFit } from '../../support/stage-rules.ts'
 import { contextWith } from '../chart/context.ts'
 
 const name = ['proxy-unreachable:shop/own']
@@ -33,7 +33,7 @@ test.each([
 
   delete facts.nodes.a1.kernel.config.options.NETFILTER_XT_TARGET_TPROXY
   expect(namesIn(kernelOptions(facts, true))).toEqual(lost)
-  expect(namesIn(envoy.check?.(context, facts))).toEqual(lost)
+  expect(namesIn(foundBy(nodesFitEnvoy, context))).toEqual(lost)
   facts.kube.cilium.config = { 'enable-l7-proxy': 'true' }
   expect(namesIn(kernelOptions(facts, true))).toEqual([])
 })
