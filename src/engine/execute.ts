@@ -10,7 +10,7 @@ import { type ChangeStep, CLUSTER, type GateStep, type PlannedStep, type RecordS
 import { rollbackTowards } from './next-commands.ts'
 import { undoSteps } from './rollback.ts'
 import { awaitLocks, lostStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
-import { isInForce } from './state.ts'
+import { isInForce, isPassed } from './state.ts'
 import { note } from './task.ts'
 
 /** `rolled-back`: the operator chose it at a question, or the run was rolled back before. Any other end is an error. */
@@ -91,8 +91,7 @@ async function goForward<Facts, World>(session: Session<Facts, World>, until: st
   let phaseId: string | null = null
   for (const [index, planned] of wanted.entries()) {
     // A step that was reopened has a checkpoint, and has still to end.
-    const isPassed = state.checkpoints.includes(planned.stepId) && state.steps.get(planned.stepId)?.status !== 'started'
-    if (isPassed && !isReliedOn(session, index)) continue
+    if (isPassed(state, planned.stepId) && !isReliedOn(session, index)) continue
     // The run was past this place before the runbook gained the step.
     if (planned.gained && index < reached) continue
     if (planned.stage && lastStageAt !== -1 && index > lastStageAt) continue

@@ -1,6 +1,7 @@
 import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { checkpointName } from './checkpoint-name.ts'
 import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
+import { FindingsError } from './gate-step.ts'
 import { agreedHarms } from './harms.ts'
 import { idInRun, joinedPlan } from './joined-runs.ts'
 import { letGo } from './let-go.ts'
@@ -88,6 +89,13 @@ export async function rollback<Facts, World>(context: RunContext<Facts, World>, 
   await withSession(context, (session) => undoSteps(session, to), { inHurry: true })
 }
 
+function sayWhatIsDone(error: unknown): never {
+  if (!(error instanceof FindingsError)) throw error
+  throw new FindingsError(error.head, error.findings, error.context, [
+    'The switch back is made already. Nothing else was undone.',
+  ])
+}
+
 /** As rollback, within a session. @param isAutomatic it takes back what has just failed, so no finding stops it */
 export async function undoSteps<Facts, World>(
   session: Session<Facts, World>,
@@ -140,7 +148,7 @@ export async function undoSteps<Facts, World>(
   if (rounds) {
     const down = rounds.urgent(slow) === null ? await lookAround() : undefined
     await begin()
-    await inRounds(session, rounds, command, async () => down ?? (await lookAround()))
+    await inRounds(session, rounds, command, async () => down ?? (await lookAround().catch(sayWhatIsDone)))
     // The rounds have seen their goal. What is left needs no undo, or has gone with the undo of another step.
     for (const one of all)
       for (const intent of stepsOf(one).flatMap(({ intents }) => intents))

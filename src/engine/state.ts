@@ -94,6 +94,10 @@ export function notUndone({ intents }: Pick<TaskState, 'intents'>): readonly Int
   return intents.filter((intent) => intent.undo !== 'undone')
 }
 
+/** A take-over keeps the checkpoint of a step that it runs again. */
+export const isPassed = ({ checkpoints, steps }: RunState, stepId: string): boolean =>
+  checkpoints.includes(stepId) && steps.get(stepId)?.status !== 'started'
+
 /** Whether a run has finished, or stands at a checkpoint. Then no step of it has failed, or is half done. */
 export const isAtRest = ({ finished, direction, steps, checkpoints }: RunState): boolean =>
   finished !== null || (direction === 'forward' && [...steps.keys()].at(-1) === checkpoints.at(-1))

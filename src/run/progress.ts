@@ -1,10 +1,18 @@
 /** What a run has done, and which effects are still to come, in the terms of the rules. Pure. */
 import type { ChangeStep, Effect, Plan, PlannedStep } from '../engine/model.ts'
-import { hasNoChanges, type IntentState, isAtRest, isInForce, notUndone, type RunState } from '../engine/state.ts'
+import {
+  hasNoChanges,
+  type IntentState,
+  isAtRest,
+  isInForce,
+  isPassed,
+  notUndone,
+  type RunState,
+} from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
-import { allOrNothing, beginOutage } from '../model/rules/effects.ts'
+import { beginOutage, mayStopHalfWay } from '../model/rules/effects.ts'
 import type { RunChange, Situation } from '../model/rules/rule.ts'
 import { presetIn } from '../model/steps/declare.ts'
 import type { World } from '../model/steps/world.ts'
@@ -50,8 +58,8 @@ export function situationOf(run: PlannedRun, state: RunState, effects: Iterable<
 
 /** A step that is half done must be finished. Only one that goes in waves can still spare a node. */
 function isToCome(run: PlannedRun, state: RunState, { stepId, targets = [] }: PlannedStep): boolean {
-  if (state.checkpoints.includes(stepId)) return false
-  if (run.declared(stepId)?.effects?.some((one) => allOrNothing.includes(one))) return targets.length > 0
+  if (isPassed(state, stepId)) return false
+  if (run.declared(stepId)?.effects?.some((one) => mayStopHalfWay.includes(one))) return targets.length > 0
   const isUntouched = (target: string) =>
     notUndone(state.steps.get(stepId)?.tasks.get(target) ?? { intents: [] }).length === 0
   return run.declared(stepId)?.waves ? targets.some(isUntouched) : targets.length > 0 && targets.every(isUntouched)

@@ -143,14 +143,14 @@ test('secrets that only the cluster has survive a change of values, and a rollba
 
   const native = await planned(simulation, own, 'routing-mode-change', { to: 'native' })
   await expectKilledAnywhere(simulation, native, { parts: 8 })
-  expect(await run(simulation, native, 'forward', 'agents')).toBe('killed')
+  expect(await run(simulation, native, 'forward', 'routing-agents-1')).toBe('killed')
   expect(chartOf(simulation).valuesContent).toContain('routingMode: native')
   expect(await run(simulation, native, 'back')).toBe('rolled-back')
   expect(chartOf(simulation).valuesContent).toBe(before)
   await keep(simulation, native)
 
   simulation.disk = emptyDisk()
-  expect(await run(simulation, native, 'forward', 'agents')).toBe('killed')
+  expect(await run(simulation, native, 'forward', 'routing-agents-1')).toBe('killed')
   expect(await run(simulation, native, 'forward')).toBe('finished')
   const values = parse(before)
   expect(parse(chartOf(simulation).valuesContent)).toMatchObject({ ...values, routingMode: 'native' })

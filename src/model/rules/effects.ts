@@ -58,8 +58,14 @@ declare module '../../engine/model.ts' {
 /** Pods or the API suffer from these until the move has ended. A stop would make that last longer, so no rule stops it then. */
 export const beginOutage: readonly Effect[] = ['stops-k3s', 'pauses-policies', 'removes-cilium']
 
-/** A target has all of these or nothing. So after a kill, one that still needs the change is judged like one that was not begun. */
-export const allOrNothing: readonly Effect[] = ['restarts-k3s', 'switches-pods', 'ends-trial', 'writes-values']
+/** A step with one of these may stop at any time. So after a kill, it is judged like one that was not begun. */
+export const mayStopHalfWay: readonly Effect[] = [
+  'corrects-policies',
+  'restarts-k3s',
+  'switches-pods',
+  'ends-trial',
+  'writes-values',
+]
 
 /** Every run that changes the nodes' network has one of these. */
 export const changeNodes: readonly Effect[] = [
