@@ -11,7 +11,7 @@ import { inReverseOrder } from './reverse-order.ts'
 import { inRounds } from './rounds.ts'
 import type { Down } from './rounds-model.ts'
 import { awaitLocks, changeStep, type RunContext, type Session, stateOfAll, stopRun, withSession } from './session.ts'
-import { type IntentState, nextTaskId, notUndone, type RunState } from './state.ts'
+import { type IntentState, isInForce, nextTaskId, notUndone, type RunState } from './state.ts'
 import { note } from './task.ts'
 import { countAsUndone, type RollbackStep, targetsOf } from './undo.ts'
 
@@ -89,13 +89,6 @@ export async function rollback<Facts, World>(context: RunContext<Facts, World>, 
   await withSession(context, (session) => undoSteps(session, to), { inHurry: true })
 }
 
-function sayWhatIsDone(error: unknown): never {
-  if (!(error instanceof FindingsError)) throw error
-  throw new FindingsError(error.head, error.findings, error.context, [
-    'The switch back is made already. Nothing else was undone.',
-  ])
-}
-
 /** As rollback, within a session. @param isAutomatic it takes back what has just failed, so no finding stops it */
 export async function undoSteps<Facts, World>(
   session: Session<Facts, World>,
@@ -146,7 +139,14 @@ export async function undoSteps<Facts, World>(
     context.emit({ kind: 'rollback-started', runId: context.runId, to, steps })
   }
   if (rounds) {
-    const down = rounds.urgent(slow) === null ? await lookAround() : undefined
+    const urgent = rounds.urgent(slow)
+    const down = urgent === null ? await lookAround() : undefined
+    const sayWhatIsDone = (error: unknown): never => {
+      const isDone = urgent?.kind === 'act' && !urgent.actions.some(({ stepId }) => isInForce(session.state(), stepId))
+      if (!isDone || !(error instanceof FindingsError)) throw error
+      const done = 'The switch back is made already. Nothing else was undone.'
+      throw new FindingsError(error.head, error.findings, error.context, [done])
+    }
     await begin()
     await inRounds(session, rounds, command, async () => down ?? (await lookAround().catch(sayWhatIsDone)))
     // The rounds have seen their goal. What is left needs no undo, or has gone with the undo of another step.

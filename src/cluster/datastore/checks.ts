@@ -92,12 +92,15 @@ export const etcdSurvivesRestarts: Rule = {
   about: ['ends-trial', 'restarts-k3s'],
   step: 'cluster-whole',
   reads: ['unit', 'etcd', 'kube'],
-  // Restarts that have begun must be finished.
-  when: ({ facts, made, effects }) => hasEtcd(facts) && (made.length === 0 || effects.has('ends-trial')),
-  // In pre-flight, `clusterIsHealthy` names a sick member.
-  find: (now, { made }) => [...(made.length > 0 ? datastoreHealthy(now) : []), ...datastoreReady(now)],
+  // A rollback asks about the quorum before each restart.
+  when: ({ facts, undone }) => hasEtcd(facts) && undone.length === 0,
+  find(now, { made, effects }) {
+    // In pre-flight, `clusterIsHealthy` names a sick member. Each restart waits for one.
+    if (made.length === 0) return datastoreReady(now)
+    return effects.has('ends-trial') ? [...datastoreHealthy(now), ...datastoreReady(now)] : noStrayMembers(now)
+  },
   reason:
-    'etcd must keep its quorum while each server restarts. A dead member counts for the quorum, and no Node need show it. This rule is checked until the trial ends, and never between the restarts.',
+    'etcd must keep its quorum while each server restarts. A dead member counts for the quorum, and no Node need show it.',
   remedy: '[Remove the dead member](../recovery.md#etcd-has-a-dead-member), or add its server to the inventory.',
   restsOn: { report: 'k3s#11231' },
   examples: [
