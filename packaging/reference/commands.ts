@@ -37,7 +37,7 @@ export async function commandTables(): Promise<string> {
       root.commands.map((command) => [code(usage(command)), command.description()]),
     ),
     '## Options\n',
-    'For the subcommands and options of `fleet`, `lab` and `rehearse`, see their `--help`, [A fleet](fleet.md) and [Rehearse and practise](practice-cluster.md).\n',
+    'For the subcommands and options of `fleet`, `lab` and `rehearse`, see their `--help`, [A fleet](../fleet.md) and [Rehearse and practise](../practice-cluster.md).\n',
     table(['option', 'commands', 'meaning'], [...common.map((option) => row(option, 'all')), ...own]),
   ].join('\n')
 }

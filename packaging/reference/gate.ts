@@ -178,7 +178,7 @@ function figuresOf(results: readonly Result[]): string {
   const closedPorts =
     totalOf(parts, 'knocks') > 0 ? [`At the ports that had to stay closed, ${knocks} attempts got through.`] : []
   return [
-    `The table combines [${counted(results.length, 'run')}](../bench/gate/results) of up to ${minutes} minutes each, on ${machinesOf(results)}. They used ${allReleases(results)}. Counts are sums over all runs. Each time is the longest of any run, except that the control path comes from the run with the longest gap.\n`,
+    `The table combines [${counted(results.length, 'run')}](../../bench/gate/results) of up to ${minutes} minutes each, on ${machinesOf(results)}. They used ${allReleases(results)}. Counts are sums over all runs. Each time is the longest of any run, except that the control path comes from the run with the longest gap.\n`,
     table([...probeHead, 'new pod unprotected, s', 'cells that differ from flannel', 'of these, unannounced'], rows),
     `${[...closedPorts, ...wireSentences(results), ...results.flatMap(connectivitySentences)].join(' ')}\n`,
   ].join('\n')

@@ -41,7 +41,11 @@ function rowsOf({ title, isOf, has }: Subject, results: readonly Result[]): stri
   const passed = runs.filter(({ parts }) => parts.every(hasPassed))
   const failures = runs
     .filter((run) => !passed.includes(run))
-    .map(({ result, parts }) => [clusterOf(result), '[**failed**](docs/status.md#slow-tests)', ...figureCells(parts)])
+    .map(({ result, parts }) => [
+      clusterOf(result),
+      '[**failed**](docs/reference/test-results.md#slow-tests)',
+      ...figureCells(parts),
+    ])
   const passes = [`${passed.length} passed`, ...figureCells(passed.flatMap(({ parts }) => parts))]
   return [
     ...(passed.length === 0 ? [] : [[title, ...passes]]),
@@ -61,7 +65,7 @@ function ofProbe(runs: readonly Result[]): string {
     'open connections ended',
   ]
   return [
-    `[The gate](docs/measurements.md#the-gate), the test of each release, moves a cluster while it tries connections five times a second. The table covers the last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all. The gaps leave out [a LoadBalancer address that moves to or from a pool](docs/measurements.md#to-a-pool).\n`,
+    `[The gate](docs/reference/gate.md), the test of each release, moves a cluster while it tries connections five times a second. The table covers the last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all. The gaps leave out [a LoadBalancer address that moves to or from a pool](docs/reference/gate.md#to-a-pool).\n`,
     table(
       head,
       subjects.flatMap((subject) => rowsOf(subject, runs)),
@@ -82,7 +86,7 @@ function ofShop(runs: readonly Result[]): string {
   })
   const head = ['what', 'last run', 'HTTP, s', 'new SQL connections, s', 'volume, s', 'open SQL connections ended']
   return [
-    'These are the longest times without a success for the clients of an application on [the usual cluster](docs/measurements.md#the-usual-cluster). They include the pause between two tries: half a second for SQL, and a second for the volume.\n',
+    'These are the longest times without a success for the clients of an application on [the usual cluster](docs/reference/gate.md#the-usual-cluster). They include the pause between two tries: half a second for SQL, and a second for the volume.\n',
     table(head, rows),
   ].join('\n')
 }
@@ -91,7 +95,7 @@ function ofShop(runs: readonly Result[]): string {
 export function headline(results: readonly Result[], version: string): string {
   const probed = results.filter((one) => (isWhole(one) && !isUsual(one)) || hasEvents(one))
   const usual = results.filter(isUsual)
-  if (probed.length + usual.length === 0) return '[The gate](docs/measurements.md#the-gate) has measured no move.\n'
+  if (probed.length + usual.length === 0) return '[The gate](docs/reference/gate.md) has measured no move.\n'
   const isOld = results.every((one) => !isOfMinor(version, one))
   return [
     `These figures were measured with ${measuredWith([...probed, ...usual])}.${isOld ? ' They were not measured again with this release.' : ''}\n`,

@@ -1,4 +1,4 @@
-/** The table of Cilium's releases in docs/versions.md. */
+/** The table of Cilium's releases in docs/reference/releases.md. */
 import { type Linux, minorOf, series } from '../../src/cluster/cilium/release-table.ts'
 import { table } from './markdown.ts'
 

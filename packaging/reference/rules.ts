@@ -6,11 +6,24 @@ import { code, table } from './markdown.ts'
 
 const grounds = { seen: 'Seen on a cluster', report: 'Reported', source: 'In the source', own: 'Needed by `migrate`' }
 
+/** The names that no rule has. They come from a test during a run, or from a rollback's question. */
+export const otherNames = {
+  'CLIENT -> SERVER:PORT/PROTOCOL': '[a connection stops working](../diagnose-and-verify.md#what-you-change-meanwhile)',
+  'connections-reset': "the switch can't hand open connections over to this release of Cilium",
+  'new-pod -> sandbox/cni': "[the check's new pod](../diagnose-and-verify.md#a-new-pod) gets no network",
+  'pods-unknown:NAMESPACE':
+    "policies on other nodes do not recognise that namespace's pods, because a ResourceQuota keeps their CiliumEndpoints out",
+  'policy-not-enforced': 'the pods switch to Cilium although a forbidden packet passed in a dry run',
+  'quorum-lost-in-rollback': '[a rollback](../rollback.md#questions) with `--yes` takes etcd below its quorum',
+}
+
+const accepting = (text: string): string => `you accept that ${text.replace(/^that /, 'this ')}`
+
 function entry({ checks, accepts = {}, about, step, onlyAtStart, final, reason, remedy, restsOn }: Rule): string {
   const [{ id, title }, ...others] = checks
   const items = [
     `**Remedy:** ${remedy}`,
-    ...Object.entries(accepts).map(([name, text]) => `With ${code(name)}, you accept that ${text}.`),
+    ...Object.entries(accepts).map(([name, text]) => `With ${code(name)}, ${accepting(text)}.`),
     ...others.map((one) => `Its finding ${code(one.id)} checks that ${one.title}.`),
     [
       `It is about ${about.map(code).join(', ')}.`,
@@ -31,8 +44,10 @@ export function rulesPage(): string {
     Object.keys(accepts).map((name) => ({ name, id })),
   )
   const names = [...Map.groupBy(uses, ({ name }) => name)]
+    .map(([name, own]): [string, string] => [name, own.map(({ id }) => `[${id}](#${id})`).join(', ')])
+    .concat(Object.entries(otherNames).map(([name, text]) => [name, `none: ${accepting(text)}`]))
     .toSorted(([a], [b]) => a.localeCompare(b, 'en'))
-    .map(([name, own]) => [code(name), own.map(({ id }) => `[${id}](#${id})`).join(', ')])
+    .map(([name, text]) => [code(name), text])
   return [
     '# Rules\n',
     '<!-- Written by npm run schema -->\n',

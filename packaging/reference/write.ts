@@ -11,11 +11,12 @@ import { goRequests } from './go-requests.ts'
 import { headline } from './headline.ts'
 import { jsonSchemaText, keyTables } from './inventory.ts'
 import { jsonSchemas } from './json-schemas.ts'
+import { fileLimitTable } from './limits.ts'
 import { withGenerated } from './markdown.ts'
 import { pictureWithCaption, readPictured } from './pictured.ts'
 import { releaseTable } from './releases.ts'
 import { rulesPage } from './rules.ts'
-import { describedRunbooks } from './runbooks.ts'
+import { describedRunbooks, runbookTable } from './runbooks.ts'
 import { ranOnBuilds, roundTripProofs, slowResults, slowTestTables } from './slow-tests.ts'
 import { stepTables } from './steps.ts'
 
@@ -41,14 +42,17 @@ export const generatedFiles = async (): Promise<Generated[]> => [
   ['node-program/internal/requests/generated.go', goRequests()],
   ['inventory/schema.json', jsonSchemaText()],
   ...jsonSchemas().map(([file, text]): Generated => [`schema/${file}`, text]),
-  page('docs/inventory.md', keyTables()),
-  page('docs/commands.md', await commandTables()),
-  page('docs/steps.md', stepTables()),
-  page('docs/findings.md', findingTable()),
-  page('docs/versions.md', releaseTable()),
+  page('docs/reference/inventory.md', keyTables()),
+  page('docs/reference/commands.md', await commandTables()),
+  page('docs/reference/runbooks.md', runbookTable()),
+  page('docs/reference/steps.md', stepTables()),
+  page('docs/reference/findings.md', findingTable()),
+  page('docs/reference/releases.md', releaseTable()),
+  page('docs/reference/limits.md', fileLimitTable()),
   ['src/cluster/cilium/tested.json', `${JSON.stringify(proofs(), null, 2)}\n`],
-  page('docs/status.md', ranNow(), triedTable(readResults()), slowTestTables(slowResults())),
-  page('docs/measurements.md', ...figureTables(readResults())),
+  page('docs/status.md', ranNow()),
+  page('docs/reference/test-results.md', triedTable(readResults()), slowTestTables(slowResults())),
+  page('docs/reference/gate.md', ...figureTables(readResults())),
   page('README.md', headline(newestResults(), toolVersion()), pictureWithCaption(readPictured()), ranNow()),
 ]
 

@@ -47,7 +47,7 @@ const flowName = /^\S+ -> \S+\/\w+$/
 const harmName = /^[a-z][a-z0-9-]*(:\S.*)?$/
 const port = z.int().min(1).max(65_535)
 
-// Descriptions and examples are in docs/inventory.md, in schema.json for editors, and in error messages. `npm run schema`
+// Descriptions and examples are in docs/reference/inventory.md, in schema.json for editors, and in error messages. `npm run schema`
 // writes the first two. Where zod does not know a default, the description ends in "Default: ...".
 
 const ssh = {

@@ -122,7 +122,7 @@ function stepsFor<Ids extends Id>(caller: Caller): Steps<Ids> {
   return Object.assign(make, Object.fromEntries(byId))
 }
 
-/** Our steps and checks. docs/steps.md lists them. */
+/** Our steps and checks. docs/reference/steps.md lists them. */
 export const builtin: Steps<Exclude<Id, RollbackId>> = stepsFor('builtin')
 
 /** Our steps that act only on rollback. A rollback goes from the bottom to the top, and runs each when it passes its place. */

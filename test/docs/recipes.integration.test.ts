@@ -59,7 +59,7 @@ async function expectPlanned(recipe, file?: string, given = {}) {
   expect(plan.steps).not.toEqual([])
 }
 
-const pages = ['README.md', ...globSync('docs/*.md').sort()]
+const pages = ['README.md', ...globSync('docs/**/*.md').sort()]
 const blocks = (language: string) =>
   pages.flatMap((page) =>
     [...read(page).matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, 'gms'))].map(([, text]) => ({

@@ -7,6 +7,7 @@ import { z } from 'zod'
 import manifest from '../../package.json' with { type: 'json' }
 import { allFindings } from '../../packaging/reference/findings.ts'
 import { jsonSchemas } from '../../packaging/reference/json-schemas.ts'
+import { otherNames } from '../../packaging/reference/rules.ts'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { exitCodes, InputError } from '../../src/base/errors.ts'
 import { rootCommand } from '../../src/cli/root-command.ts'
@@ -70,7 +71,9 @@ const allParams = [
   { to: 'tunnel' },
 ]
 
-const manual = ['steps', 'values'].map((page) => readFileSync(`${root}/docs/${page}.md`, 'utf8')).join('')
+const manual = ['reference/steps', 'steps', 'values']
+  .map((page) => readFileSync(`${root}/docs/${page}.md`, 'utf8'))
+  .join('')
 
 function stepParts(name: string): string[] {
   const cilium = { ...someInventory.cilium, auditPolicies: true, correctPolicies: true }
@@ -113,14 +116,9 @@ const builtinParts = (): string[] =>
       ...(options ? keysOf(options) : []).map((key) => `builtin ${id} ${key}`),
     ])
 
-/** Inventories hold these names. The manual lists those that no rule has. */
-function harmParts(): string[] {
-  const rows = readFileSync(`${root}/docs/findings.md`, 'utf8')
-    .split('## Ids')[0]
-    .match(/^\| `.*?` \|/gm)
-  const others = rows.join('').match(/(?<=`)[^`|,]+(?=`)/g)
-  return [...rules.flatMap(({ accepts = {} }) => Object.keys(accepts)), ...others].map((name) => `harm ${name}`)
-}
+/** Inventories hold these names. */
+const harmParts = (): string[] =>
+  [...rules.map(({ accepts = {} }) => accepts), otherNames].flatMap(Object.keys).map((name) => `harm ${name}`)
 
 /** Short answers have no schema, and most need a cluster. Their keys stand in one line of the source. */
 function shortAnswers(): string[] {

@@ -1,7 +1,7 @@
 import { InputError } from '../errors.ts'
 import { maxLevels } from '../nesting.ts'
 
-/** What no file may exceed. docs/limits.md has the same table, and a test compares the two. */
+/** What no file may exceed. docs/reference/limits.md is written from this table. */
 export const limits = {
   yamlBytes: { most: 2_000_000, of: 'bytes' },
   yamlLines: { most: 100_000, of: 'lines' },

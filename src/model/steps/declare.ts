@@ -82,7 +82,7 @@ export const rollbackOnly = <Note>({
   risk: 'none: this step acts only in a rollback',
 })
 
-// Options that several steps have. docs/steps.md shows the description of each option.
+// Options that several steps have. docs/reference/steps.md shows the description of each option.
 
 export const wave = z
   .strictObject({ number: z.int().min(1), nodes: z.array(z.string()).readonly() })

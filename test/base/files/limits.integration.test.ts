@@ -1,9 +1,8 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { z } from 'zod'
-import { limits } from '../../../src/base/files/limits.ts'
 import { readSaved } from '../../../src/base/files/read.ts'
 import { untilFirstIssue } from '../../../src/base/nesting.ts'
 import { readSource } from '../../../src/inventory/init/source.ts'
@@ -16,11 +15,6 @@ function saved(content: string): string {
   return join(folder, 'file')
 }
 const many = (count: number, one: (at: number) => string) => Array.from({ length: count }, (_, at) => one(at)).join('')
-
-test('the page of limits has each of them', () => {
-  const page = readFileSync('docs/limits.md', 'utf8').replaceAll('`', '')
-  for (const { most, of } of Object.values(limits)) expect(page).toContain(`| ${most.toLocaleString('en')} | ${of} |`)
-})
 
 test('an inventory of 1,000 nodes that share their settings by an alias opens', () => {
   const nodes = many(999, (at) => `  - {name: n${at}, role: agent, address: n${at}.k3s.example.org, ssh: *ssh}\n`)
