@@ -1,5 +1,5 @@
 /**
- * The differences from flannel that remain, each with the words by which the plan names it. Pure. docs/traffic.md has their table.
+ * The differences from flannel that remain, each with the words by which the plan names it. Pure. docs/traffic.md and docs/reference/traffic.md list them.
  * Each covers no more than its cause explains: what it covers beyond that, nobody would notice.
  */
 import { type Cell, isFromHost, isFromPod } from './cells.ts'

@@ -83,7 +83,7 @@ export async function record(lab: Lab, { ipv6 = false } = {}): Promise<Recording
         waitMs.cells,
       )),
     )
-  // Masquerading chooses the port by chance, and Cilium's rules leave answers to this one untranslated (docs/traffic.md).
+  // Masquerading chooses the port by chance, and Cilium's rules leave answers to this one untranslated (docs/reference/traffic.md).
   const isUnlucky = (at: number) => first[at]?.sourcePort === tunnelPort && sent[at]?.protocol === 'UDP'
   const unlucky = sent.filter((_, at) => isUnlucky(at))
   const again = unlucky.length === 0 ? [] : await send(unlucky, waitMs.cells)

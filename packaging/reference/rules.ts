@@ -8,9 +8,9 @@ const grounds = { seen: 'Seen on a cluster', report: 'Reported', source: 'In the
 
 /** The names that no rule has. They come from a test during a run, or from a rollback's question. */
 export const otherNames = {
-  'CLIENT -> SERVER:PORT/PROTOCOL': '[a connection stops working](../diagnose-and-verify.md#what-you-change-meanwhile)',
+  'CLIENT -> SERVER:PORT/PROTOCOL': '[a connection stops working](../findings.md#accept-a-harm)',
   'connections-reset': "the switch can't hand open connections over to this release of Cilium",
-  'new-pod -> sandbox/cni': "[the check's new pod](../diagnose-and-verify.md#a-new-pod) gets no network",
+  'new-pod -> sandbox/cni': "[the check's new pod](probes.md#a-new-pod) gets no network",
   'pods-unknown:NAMESPACE':
     "policies on other nodes do not recognise that namespace's pods, because a ResourceQuota keeps their CiliumEndpoints out",
   'policy-not-enforced': 'the pods switch to Cilium although a forbidden packet passed in a dry run',

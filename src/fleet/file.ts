@@ -1,4 +1,4 @@
-/** fleet.yaml: docs/fleet.md#fleetyaml */
+/** fleet.yaml: docs/reference/fleet.md#fleetyaml */
 import { existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { parseDuration } from '../base/duration.ts'

@@ -120,7 +120,7 @@ export interface Worker {
 export const isUp = ({ seenMs, heir }: Worker, nowMs: number): boolean =>
   heir === null && seenMs !== null && nowMs - seenMs < 30_000
 
-/** The id of the step after which a runbook can stay until its commit: docs/library.md#runbooks */
+/** The id of the step after which a runbook can stay until its commit: docs/reference/library.md#runbooks */
 export const trialStep = 'trial'
 
 export const refusal = (message: string, next: string): MigrateError =>

@@ -1,4 +1,4 @@
-/** The one check of the traffic: docs/diagnose-and-verify.md#the-check. Every caller reads and judges by these two functions. Pure. */
+/** The one check of the traffic: docs/reference/probes.md#the-check. Every caller reads and judges by these two functions. Pure. */
 
 import { isInTrial, isMigrated } from '../cluster/cilium/standing.ts'
 import type { Finding } from '../engine/model.ts'

@@ -4,7 +4,7 @@ import { held, libraryParts } from '../interface/parts.ts'
 
 const read = (path: string) => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8')
 
-test('every export is held, and the page names those of the main entry', () => {
+test('every export is held, and the pages name those of the main entry', () => {
   const parts = libraryParts()
   expect(parts).toContain('export cni-migrate type StepContext')
   expect(
@@ -12,7 +12,7 @@ test('every export is held, and the page names those of the main entry', () => {
     'run: node test/interface/parts.ts',
   ).toEqual([])
   const names = parts.filter((part) => part.startsWith('export cni-migrate ')).map((part) => part.split(/[ .]/).at(-1))
-  const page = read('docs/library.md')
+  const page = read('docs/library.md') + read('docs/reference/library.md')
   expect(names.filter((name) => !new RegExp(`(\`|## )${name}\\b`).test(page))).toEqual([])
 })
 

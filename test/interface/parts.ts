@@ -71,7 +71,7 @@ const allParams = [
   { to: 'tunnel' },
 ]
 
-const manual = ['reference/steps', 'steps', 'values']
+const manual = ['reference/steps', 'reference/stages']
   .map((page) => readFileSync(`${root}/docs/${page}.md`, 'utf8'))
   .join('')
 

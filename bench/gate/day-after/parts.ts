@@ -38,7 +38,7 @@ export interface Day {
 
 /** How long the probe watches a cluster to which nothing is done. */
 const watchMs = 10_000
-/** What docs/values.md says of each restart of the agents. */
+/** What docs/reference/stages.md says of each restart of the agents. */
 const restartEnds: Record<Services, string> = {
   'kube-proxy': '',
   cilium: "open connections from outside the cluster to host ports and ServiceLB's addresses",

@@ -222,7 +222,7 @@ export const addressesCanMove: Rule = {
     ]
   },
   reason:
-    "Cilium can [replace](../load-balancer.md) MetalLB's layer 2 mode, or ServiceLB with a pool of free addresses. Nothing may switch MetalLB on again. A node announces an address only while it can renew a lease in the API.",
+    "Cilium can [replace](../load-balancer.md) MetalLB's layer 2 mode, or ServiceLB with a pool of free addresses. Nothing may switch MetalLB on again. A node announces an address only while it can renew a lease in the API. Each Service has a lease, and an agent can renew at most `k8sClientRateLimit.qps` times the seconds of `l2announcements.leaseRenewDeadline`, which is 50 by default. MetalLB must be 0.14.7 or later, without BGP peers, without ServiceLB beside it, and Cilium must have no pools yet. One node pings up to 256 addresses of a new pool, so a machine that is off goes unnoticed.",
   remedy: 'Change what the finding names, or remove `l2announcements` from your values, and your load balancer stays.',
   restsOn: { source: 'Cilium v1.19.6, Documentation/network/l2-announcements.rst', report: 'cilium#40735' },
   examples: [{ fires: { values: {}, 'inventory.cilium.loadBalancerPool': '192.168.77.200/29' }, remedy: 'undo' }],
@@ -266,7 +266,7 @@ export const addressesAreKept: Rule = {
     ]
   },
   reason:
-    'Cilium gives a Service only an address of its pools. It announces that address from any node, whether the node has a pod of the Service or not.',
+    'Cilium gives a Service only an address of its pools. It announces that address from any node, whether the node has a pod of the Service or not. So a `Local` Service needs a pod on each node that may announce it. A Service of MetalLB must not have its load balancer class, and must have an address of an IPv4 pool on an interface that Cilium uses.',
   remedy:
     "Choose a pool in the nodes' network that has room for every Service, and set `externalTrafficPolicy: Cluster`.",
   restsOn: { source: 'Cilium v1.19.6, operator/pkg/lbipam/lbipam.go and Documentation/network/l2-announcements.rst' },

@@ -280,7 +280,7 @@ export const noEditPending: Rule = {
     ...nothingPending(now, steadyIn(run)).filter((one) => !isMeant(one, run)),
   ],
   reason:
-    "A restart applies every edit since K3s' last start: of its flags and variables, its unit, `registries.yaml`, containerd's templates and the kubelet's configuration. A file counts by its modification time. Of an entry of a flag, only the key is shown, because the value may be a secret.",
+    "A restart applies every edit since K3s' last start: of its flags and variables, its unit, `registries.yaml`, containerd's templates and the kubelet's configuration. A file counts by its modification time. Of an entry of a flag, only the key is shown, because the value may be a secret. An edit of the unit needs `systemctl daemon-reload` first. [Some edits are not found](limits.md#edits-that-no-rule-finds).",
   remedy: 'Undo the edit, or restart K3s yourself first.',
   restsOn: { source: 'K3s v1.37.4, pkg/configfilearg/parser.go and pkg/nodeconfig/nodeconfig.go' },
   examples: [

@@ -160,7 +160,7 @@ export const manifestsOverwriteNothing: Rule = {
       ? [...editsSinceKept(facts, now), ...copiesDiffer(differingCopies(manifestFiles(now)))]
       : nothingOverwritten(now, effects.has('holds-manifests')),
   reason:
-    "K3s writes its own manifests again at each start, and applies all manifests. That undoes edits such as those of the Corefile. If the servers' copies differ, the last one wins. The step `start-held` keeps the edits that the plan has found, for as long as the run lasts.",
+    "K3s writes its own manifests again at each start, and applies all manifests. That undoes edits such as those of the Corefile. If the servers' copies differ, the last one wins. The step `start-held` keeps the edits and deletions that the plan has found, with a file `NAME.skip` beside the manifest and beside each manifest of your own. `start-released` deletes these files at the end, so the next restart undoes the edit. A text of 64 bytes or more counts as edited even after you have restored it, because K3s records only its beginning.",
   remedy: 'Move the edit into the manifest, `coredns-custom` or a HelmChartConfig, or make K3s skip that manifest.',
   restsOn: { source: 'K3s v1.37.4, pkg/deploy/stage.go and pkg/deploy/controller.go' },
   examples: [
@@ -196,7 +196,7 @@ export const imagesNotImported: Rule = {
     )
   },
   reason:
-    'K3s imports the archives in `agent/images` before its kubelet starts. With 50 MiB or more, that can take longer than a node may be silent. Where K3s honours `.cache.json`, the step `start-held` creates that file.',
+    'K3s imports the archives in `agent/images` before its kubelet starts. With 50 MiB or more, that can take longer than a node may be silent. Where K3s honours `.cache.json`, the step `start-held` creates that file. K3s does so from 1.30.13, 1.31.9, 1.32.5 and 1.33.1 on, apart from [a known fault](../versions.md#known-faults).',
   remedy: 'Move the archives away until the run is done.',
   restsOn: { source: 'K3s v1.37.4, pkg/agent/containerd/watcher.go' },
   examples: [

@@ -66,7 +66,7 @@ export const noLongJob: Rule = {
       ),
     ),
   reason:
-    'A Job that ends while K3s restarts on its node [counts as failed](../limits.md#jobs-during-a-restart-of-k3s). Each restart waits up to 5 min for Jobs. For one that is older already, it would probably wait in vain.',
+    'If a container ends while K3s is down on its node, containerd loses its exit code, so its Job counts as failed and may work twice. Each restart waits up to 5 min for Jobs. For one that is older already, it would probably wait in vain. A rollback waits for no Job. Nor does a run wait for a Job that starts in the last second, or for a pod without a Job, such as one of Argo Workflows.',
   remedy: 'Wait until the Job is done.',
   restsOn: { own: 'the restarts of K3s, which end containerd too' },
   examples: [

@@ -100,7 +100,7 @@ export const policiesSeeSameClients: Rule = {
     ...nodePortsSame(now),
   ]),
   reason:
-    'Behind a NodePort, host port or load balancer, kube-router judges the true client. Cilium judges the source that is left after a node has masqueraded it, and no `ipBlock` matches a node.',
+    "Behind a NodePort, host port or load balancer, kube-router judges the true client. Cilium judges the source that is left after a node has masqueraded it, and no `ipBlock` matches a node. IPv4 and IPv6 count separately. No recording shows the calls of a node's own programs, so an `ipBlock` for the LAN that admits other nodes to such a port blocks even without a recorded call.",
   remedy: "Set `externalTrafficPolicy: Local`, and let pods use the Service's own name.",
   restsOn: { seen: 'docs/traffic.md' },
   examples: [

@@ -147,7 +147,7 @@ export const correctionsStillFit: Rule = {
   when: trialRuns,
   find: correctionsUpToDate,
   reason:
-    'A correction does not follow an edit of its policy, so it [goes on allowing](../policies.md#corrections-that-no-longer-fit) what you have closed in the trial.',
+    'A correction does not follow an edit of its policy, so it [goes on allowing](../policies.md#change-a-corrected-policy) what you have closed in the trial.',
   remedy: 'Tighten or delete the correction too.',
   restsOn: {
     seen: 'an egress policy was narrowed from `0.0.0.0/0` to one network, and its pod still reached other pods',

@@ -80,7 +80,7 @@ export const servicesChooseAlike: Rule = {
     ...unknownToRelease(now, inventory.cilium.version, 'pods'),
   ],
   reason:
-    'Beside kube-proxy too, Cilium chooses the pod behind a ClusterIP that a pod calls. Before 1.19, it ignores `sessionAffinity` by default. Before 1.20, it ignores `PreferSameZone` and `PreferSameNode`.',
+    'Beside kube-proxy too, Cilium chooses the pod behind a ClusterIP that a pod calls. Before 1.19, it ignores `sessionAffinity` by default. Before 1.20, it ignores `PreferSameZone` and `PreferSameNode`. It follows `PreferClose` and topology hints only with `loadBalancer.serviceTopology: true`. The move sets that value if a Service has either. If you add the first such Service later, set it yourself.',
   remedy: 'Set `sessionAffinity: true` under `cilium.values`, write `PreferClose`, or take a later release.',
   restsOn: { source: 'Cilium v1.19.6, pkg/loadbalancer/writer/writer.go' },
   examples: [

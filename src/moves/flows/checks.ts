@@ -91,7 +91,7 @@ export const recordedFlowsKept: Rule = {
   find: (now, run) =>
     run.facts.flows ? flowsKept({ ...run, facts: now }, run.facts.flows) : formerFlowsKept(run, valueSets(run)),
   reason:
-    "The probes test only chosen paths. [The recorded flows](../flows.md) show which connections your pods really make, so each is judged with the values of the move and of every stage. A flow's name accepts its loss.",
+    "The probes test only chosen paths. [The recorded flows](../flows.md) show which connections your pods really make, so each is judged with the values of the move and of every stage. A flow's name accepts its loss. The rule also names open connections that a newer policy forbids, which kube-router lets continue. A flow counts if it got answers, or if its protocol may go one way only, as UDP does. A workload without a pod counts for as long as its controller exists, as of the last `migrate baseline` or plan on Cilium.",
   remedy: 'Do what the finding says for that flow.',
   restsOn: { seen: 'docs/traffic.md' },
   examples: [

@@ -266,7 +266,7 @@ export const podsCanBeAdopted: Rule = {
   step: 'handover-fits',
   ...asBeforeMove(['kube', 'interfaces', 'unit', 'k3s'], (now) => [podsAdoptable(now), ...ownMtusKept(now)]),
   reason:
-    "Cilium takes over the plain interface that flannel has made, and sets its MTU. It can't take over a pod with a second interface, a sandboxed runtime, or an `eth0` of its own making.",
+    "Cilium takes over the plain interface that flannel has made, and sets its MTU. It can't take over a pod with a second interface, a sandboxed runtime, or an `eth0` of its own making. KubeVirt's bridge binding makes such an `eth0`. The rule does not see a pod that lowers its MTU after the move has begun.",
   remedy: 'Scale these workloads to 0 until the move has finished.',
   restsOn: { own: 'the step adopt' },
   examples: [

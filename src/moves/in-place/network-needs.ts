@@ -140,7 +140,7 @@ export const bandwidthLimitsKept: Rule = {
   accepts: {
     'bandwidth-limit:NAMESPACE/WORKLOAD': "the pods' bandwidth limits are no longer enforced",
     'bandwidth-limit-weaker:NAMESPACE/WORKLOAD':
-      "[Cilium's bandwidth manager](../values.md#bandwidth-limits) enforces only a part of the pods' limits, and none until it runs",
+      "Cilium's bandwidth manager enforces only a part of the pods' limits, and none until it runs",
   },
   about: ['adopts-pods', 'switches-pods'],
   step: 'pods-can-move',
@@ -148,7 +148,7 @@ export const bandwidthLimitsKept: Rule = {
     bandwidthLimits(now, networkedPods(now).filter(hasBandwidthLimit), inventory),
   ),
   reason:
-    "K3s enforces a pod's bandwidth annotations with a CNI plugin. Cilium ignores them by default, and no probe would notice.",
+    "K3s enforces a pod's bandwidth annotations with a CNI plugin. Cilium ignores them by default, and no probe would notice. So no limit holds from the step `adopt` until the stage `bandwidth`. Cilium's manager does not limit traffic within one node, and limits nothing on a node that is itself a container. A rollback restores the limits, except for pods that started on Cilium.",
   remedy: 'Remove the annotations, or set `bandwidthManager.enabled: true` and accept its weaker limits.',
   restsOn: { report: 'cilium#15824, cilium#36351' },
   examples: [{ fires: { 'kube.pods.8.ownNetwork': bandwidthLimit }, remedy: 'undo' }],
@@ -170,7 +170,7 @@ export const vpnPodsWork: Rule = {
     return [...subnetFirewalls(clients, inventory), ...foreignSources(routers, inventory)]
   },
   reason:
-    "On Cilium, a new pod has a /32, so a VPN client that admits its own subnet admits nobody. Cilium also drops a pod's packets that have another source address, as those of a VPN server may.",
+    "On Cilium, a new pod has a /32, so a VPN client that admits its own subnet admits nobody. Cilium also drops a pod's packets that have another source address, as those of a VPN server may. The rule does not notice a routing pod that is `privileged` and lists no `NET_ADMIN`, because storage drivers look the same. Do not add the pod range to the LAN setting of hotio's client, which then exits.",
   remedy: "List the pod's ports in gluetun's `FIREWALL_INPUT_PORTS`, or admit the pod range. Let a server masquerade.",
   restsOn: { report: 'sini/nix-config#108' },
   examples: [

@@ -43,7 +43,7 @@ export const firewallStaysClosed: Rule = {
   accepts: {
     'CLIENT -> open:SERVER:PORT/PROTOCOL': '[this closed port opens](../firewalls.md#accept-that-it-opens)',
     'firewall-rule:RULE':
-      "this rule [stops working](../firewalls.md#rules-that-stop-working) or begins to drop pods' packets, on every node that has it, or that `migrate` [can't judge it](../firewalls.md#limits)",
+      "this rule [stops working](../firewalls.md#rules-that-stop-working) or begins to drop pods' packets, on every node that has it, or that `migrate` [can't judge it](limits.md#firewalls)",
   },
   about: ['switches-pods'],
   step: 'rule-sets',
@@ -56,7 +56,7 @@ export const firewallStaysClosed: Rule = {
       : firewallKept(now, inventory, 'flannel', ciliumValues(inventory, facts, 'enforcing'))),
   ],
   reason:
-    "Cilium's pods have other interfaces, its tunnel has another port, and it accepts its pods' packets at the top of FORWARD. So [a rule of yours can stop working](../firewalls.md), or begin to drop their packets.",
+    "Cilium's pods have other interfaces, its tunnel has another port, and it accepts its pods' packets at the top of FORWARD. So [a rule of yours can stop working](../firewalls.md), or begin to drop their packets. With WireGuard or host-gw, a new tunnel's port must be closed to strangers too.",
   remedy: 'Run the commands that the finding shows.',
   restsOn: { report: 'k3s#7203', source: 'Cilium v1.19.6, pkg/datapath/iptables/iptables.go' },
   examples: [

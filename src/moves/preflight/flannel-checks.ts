@@ -135,7 +135,7 @@ export const flannelSupported: Rule = {
   onlyAtStart: true,
   find: (now, { inventory: { cilium } }) => [...backendKnown(now, cilium.move), ...familiesKnown(now, cilium.move)],
   reason:
-    "`migrate` moves only from K3s' own flannel, with IPv4 as the first address family. [host-gw, WireGuard and dual-stack](../networks.md) need the move in place.",
+    "`migrate` moves only from K3s' own flannel, with IPv4 as the first address family. [host-gw, WireGuard and dual-stack](../networks.md) need the move in place. VXLAN must have the id 1 and no direct routing, because a rollback restores only routes through `flannel.1`.",
   remedy: 'Set `cilium.podCidr` to `keep`, or stay with flannel.',
   restsOn: { own: "the keeper and the guards, which restore flannel's routes" },
   examples: [{ fires: { 's1.k3s.flags.cluster-cidr.value': 'fd00:42::/56,10.42.0.0/16' }, remedy: 'undo' }],

@@ -1,5 +1,5 @@
 /**
- * The limitations of Cilium without kube-proxy, held against this cluster. Pure. docs/values.md#without-kube-proxy
+ * The limitations of Cilium without kube-proxy, held against this cluster. Pure. docs/reference/traffic.md#without-kube-proxy
  * lists them, with those that other checks cover.
  */
 

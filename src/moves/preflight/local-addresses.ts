@@ -99,7 +99,7 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
   )
 }
 
-/** For native routing beside kube-proxy: docs/traffic.md#with-native-routing */
+/** For native routing beside kube-proxy: docs/reference/traffic.md#with-native-routing */
 export function localNodePortsLost(facts: Facts, recorded: Facts['flows'], here: About = localNodePorts): Finding[] {
   const { services, nodes } = facts.kube
   if (nodes.length < 2) return []

@@ -55,7 +55,7 @@ export const moveServesServices: Rule = {
       : nodePortsFit(now, values)
   }),
   reason:
-    'With `cilium.kubeProxyReplacement`, Cilium takes the packets of Services before kube-proxy does. [Some traffic](../traffic.md#without-kube-proxy) then stops.',
+    'With `cilium.kubeProxyReplacement`, Cilium takes the packets of Services before kube-proxy does. [Some traffic](traffic.md#without-kube-proxy) then stops. The range of NodePorts must leave each node 1,000 ephemeral ports, and contain no host port. An SCTP Service can have no NodePort, and its `targetPort` must equal its `port`. A host port on a loopback address needs Linux 5.14. A connected UDP socket keeps sending to a pod that is gone, unless the kernel lets Cilium close sockets. Of these limits, only the range was tested.',
   remedy: 'Do what the finding says, or keep kube-proxy.',
   restsOn: { report: 'cilium#44730', source: 'Cilium v1.19.6, Documentation/network/kubernetes/kubeproxy-free.rst' },
   examples: [

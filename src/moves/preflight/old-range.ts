@@ -147,7 +147,7 @@ export const noSettingNamesOldRange: Rule = {
   reads: ['kube', 'obstacles', 'unit', 'k3s'],
   find: (now, run) => (isMove(run) ? oldRangeUnused(now, run.inventory) : ciliumRangeUnused(now)),
   reason:
-    "When pods get [a new range](../restarting-pods.md), a setting that names the former one stops matching them, such as a list of trusted proxies. In a move in place, only a node's source address changes, from `.0` to `.1`. Secrets and volumes are not searched.",
+    "When pods get [a new range](../restarting-pods.md), a setting that names the former one stops matching them, such as a list of trusted proxies. In a move in place, only a node's source address changes, from `.0` to `.1`. The rule searches ConfigMaps, the commands and variables of workloads, the annotations of Ingresses, Traefik's Middlewares and K3s' proxy settings, but no kind with 2,000 objects or more. It does not search Secrets, volumes or other custom resources.",
   remedy: 'Add the new range beside the old one.',
   restsOn: { seen: 'docs/traffic.md' },
   examples: [

@@ -202,7 +202,7 @@ export const podsCanRestart: Rule = {
   reads: ['kube'],
   find: (now) => [...podsStartAgain(now), ...podsEndSoon(now)],
   reason:
-    'A run recreates a pod by stopping its sandbox. The kubelet makes no new one for a pod with `restartPolicy: Never`. The step `jobs-done` waits up to 5 min for such pods.',
+    'A run recreates a pod by stopping its sandbox. The kubelet makes no new one for a pod with `restartPolicy: Never`. The step `jobs-done` waits up to 5 min for such pods. The plan does not block for one that a CronJob has started within the last minute.',
   remedy: 'Wait until these pods have finished.',
   restsOn: { own: 'the step pods' },
   examples: [

@@ -223,7 +223,7 @@ export const volumesKeepWorking: Rule = {
     ...(isMove(run) && run.inventory.cilium.kubeProxyReplacement ? nfsThroughServices(now) : []),
   ]),
   reason:
-    'Longhorn, OpenEBS, Rook and some NFS servers are pods, whose restart cuts their volumes off. Where Cilium replaces kube-proxy, older kernels also keep a mount at a pod that is gone.',
+    "Longhorn, OpenEBS, Rook and some NFS servers are pods, whose restart cuts their volumes off. Where Cilium replaces kube-proxy, older kernels also keep a mount at a pod that is gone. Linux 6.6 has the fix. The rule knows Ceph by `ceph-mon` and `ceph-osd` in its pods' names, and an NFS, SMB or iSCSI server by the address of a pod or a Service. It can't resolve a name outside the cluster's DNS.",
   remedy: 'Take a backup, and scale the workloads that use these volumes to 0. For NFS, update the kernels.',
   restsOn: { report: 'cilium#21541', own: 'the step pods' },
   examples: [

@@ -134,7 +134,7 @@ export const bandwidthManagerFits: Rule = {
     return [...kernelsFit(now, end), ...congestionKept(now, start, end), ...queuesKept(now, start, end)]
   },
   reason:
-    "An agent with [the bandwidth manager](../values.md#bandwidth-limits) exits without `fq`, and sets the node's queues and congestion control. Without the manager, nothing enforces the pods' limits.",
+    "An agent with the bandwidth manager exits without `CONFIG_NET_SCH_FQ`. It gives each interface the queue `fq`, also in place of a shaper such as `cake`. It sets TCP's congestion control to `cubic`, or with `bandwidthManager.bbr` to BBR. Without the manager, nothing enforces the pods' limits.",
   remedy: 'Leave `bandwidthManager` as it is, or boot a kernel that has the options.',
   restsOn: { source: 'Cilium v1.19.6, pkg/datapath/linux/bandwidth/bandwidth.go and ops.go' },
   examples: [

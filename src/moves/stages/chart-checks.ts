@@ -270,7 +270,7 @@ export const chartTakesValues: Rule = {
     return [...ofChart, ...keysRead(run, last, unreported, retired), ...kindsServed(run, sets)]
   },
   reason:
-    'helm renders the chart with the values of every stage before the run begins. A value that the chart refuses, or an object of a kind that the cluster lacks, would stop the run half-way. A key that the chart does not read does nothing.',
+    'helm renders the chart with the values of every stage before the run begins. A value that the chart refuses, or an object of a kind that the cluster lacks, would stop the run half-way. A key that the chart does not read does nothing. helm stops at its first error, so the next plan may show another.',
   remedy: 'Change the value as the finding says, or install the missing CRD.',
   restsOn: { source: 'Cilium v1.19.6, install/kubernetes/cilium/templates/validate.yaml' },
   examples: [{ fires: { 'values.tunnel': 'vxlan' }, remedy: 'undo' }],
@@ -356,7 +356,7 @@ export const nodesTakeValues: Rule = {
     ...(isMigrated(run.facts) ? newNeedsMet(run, now) : []),
   ],
   reason:
-    'Some values need a newer kernel, BTF, an open port between the nodes, a network with their MTU, or routes to the pods of other nodes.',
+    "Some values need a newer kernel, BTF, an open port between the nodes, a network with their MTU, or routes to the pods of other nodes. For native routing without `autoDirectNodeRoutes`, a route for more than the pod range counts only if its gateway is the pods' node. The plan can't see what a router will learn by BGP.",
   remedy: 'Give the nodes what the finding names, or remove the value.',
   restsOn: {
     source: 'Cilium v1.19.6, Documentation/operations/system_requirements.rst and performance/tuning.rst',

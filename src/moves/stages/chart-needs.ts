@@ -154,7 +154,7 @@ export const chartFindsObjects: Rule = {
     return [...gatewayCrdsFit(run, sets, now), ...objectsThere(run, sets, now)]
   },
   reason:
-    "A Cilium agent does not start without a Secret or a ConfigMap that its pod refers to. Cilium's operator crashes, or starts no gateway, with other CRDs of the Gateway API than its release needs.",
+    "A Cilium agent does not start without a Secret or a ConfigMap that its pod refers to. Cilium's operator crashes, or starts no gateway, with other CRDs of the Gateway API than its release needs. The rule also looks up the namespaces, service accounts, claims, classes and issuers that the chart names. It only warns of an image pull Secret, of an Ingress's class or certificate, and of a cluster without any CRD of the Gateway API. It does not judge a Secret's content.",
   remedy: 'Create the object or install the CRDs, or remove the values that ask for them.',
   restsOn: {
     source: 'Cilium v1.19.6, install/kubernetes/cilium/templates/cilium-agent/daemonset.yaml',

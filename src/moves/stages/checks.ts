@@ -226,7 +226,7 @@ export const stagesKeepDevices: Rule = {
     return orFine(devicesFit(now, runAtEnd(run), installed, endsKubeProxy), here, 'yes')
   },
   reason:
-    'Cilium serves Services only on its devices, and drops the tagged frames of other VLANs there. What the installed values cut off already only warns.',
+    'Cilium serves Services only on its devices, and drops the tagged frames of other VLANs there. What the installed values cut off already only warns. NodePorts and host ports answer on one IPv4 and one IPv6 address of each device, unless `nodePort.addresses` lists ranges of both families.',
   remedy: 'Add the interface to `devices`, or write `bpf.vlanBypass` or `nodePort.addresses` as the finding says.',
   restsOn: { source: 'Cilium v1.19.6, pkg/datapath/linux/devices_controller.go' },
   examples: [{ in: 'stages', fires: { values: { kubeProxyReplacement: true, devices: ['eth9'] } }, remedy: 'undo' }],

@@ -188,7 +188,7 @@ export const ciliumStartsCold: Rule = {
     ...(yourValues.some((one) => run.effects.has(one)) ? apiAtEnd(run, now) : []),
   ],
   reason:
-    "After a power cut, no pod has a network until an agent runs. So the agent's way to the API, the names on that way and its images must not need Cilium. A run cannot show that, because the old programs serve while an agent restarts.",
+    "After a power cut, no pod has a network until an agent runs. So the agent's way to the API, the names on that way and its images must not need Cilium. A run cannot show that, because the old programs serve while an agent restarts. With `k8sServiceHostRef`, the rule reads the address from that ConfigMap. It can't see whether a DNS server outside forwards its queries into the cluster.",
   remedy: 'Write `k8sServiceHost: 127.0.0.1` and `k8sServicePort: 6444`, and the pull policy `IfNotPresent`.',
   restsOn: { source: 'Cilium v1.19.6, Documentation/network/kubernetes/kubeproxy-free.rst' },
   examples: [

@@ -67,7 +67,7 @@ export const nodesFitEnvoy: Rule = {
   checks: [about('envoy-nodes', 'every node can run Envoy')],
   accepts: {
     'proxy-unreachable:NAMESPACE/NAME':
-      'pods lose what this policy of Cilium allows on layer 7 or by DNS name, because [no proxy gets their packets](../values.md#envoy)',
+      'pods lose what this policy of Cilium allows on layer 7 or by DNS name, because no proxy gets their packets',
     'gateway-unreachable:NAMESPACE/SERVICE':
       'that Service of a gateway, which you have added during the run, stops answering',
   },
@@ -84,7 +84,8 @@ export const nodesFitEnvoy: Rule = {
       ),
     ]
   },
-  reason: "Without `bpf.tproxy`, Cilium needs netfilter's TPROXY and socket match to send packets to Envoy.",
+  reason:
+    "Without `bpf.tproxy`, Cilium needs netfilter's TPROXY and socket match to send packets to Envoy. A policy on layer 7 or for DNS also loses its proxy with `l7Proxy: false`, with which Cilium rejects the whole policy, and where Tailscale or NetBird has set `net.ipv4.conf.all.src_valid_mark`. Rules on layer 7, ingresses and gateways need Envoy on each node that gets their packets.",
   remedy: 'Boot a kernel that has these options.',
   restsOn: { source: 'Cilium v1.19.6, Documentation/operations/system_requirements.rst' },
   examples: [

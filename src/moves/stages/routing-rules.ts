@@ -59,7 +59,7 @@ const forwardCheck = about('moved-pods-forward', 'pods that moved to Cilium can 
 
 /**
  * Cilium raises only the MTU of a pod's default route, and a moved pod with routes of its own has more
- * (docs/traffic.md#with-native-routing). A VPN's client forwards nothing to pods.
+ * (docs/reference/traffic.md#with-native-routing). A VPN's client forwards nothing to pods.
  */
 function movedPodsForward({ kube, nodes }: Facts): Finding[] {
   const pods = kube.pods.filter((pod) => !pod.hostNetwork && !hasEnded(pod) && !isOfServiceLb(pod) && !isVpnClient(pod))
@@ -129,7 +129,7 @@ export const tunnelCanEnd: Rule = {
     ]
   },
   reason:
-    "[With native routing](../traffic.md#with-native-routing), the network, the nodes' firewalls and the policies see a pod's own address instead of its node's. No node can see what the network drops, so that is always a warning.",
+    "[With native routing](traffic.md#with-native-routing), the network, the nodes' firewalls and the policies see a pod's own address instead of its node's. No node can see what the network drops, so that is always a warning. Port 22 counts only if a pod's call of it was recorded. On a node without `nsenter`, each pod that has the right to route counts as a pod with routes of its own.",
   remedy: 'Allow the pod range or the calling pods, or keep the tunnel.',
   restsOn: { source: 'Cilium v1.19.6, Documentation/network/concepts/routing.rst' },
   examples: [{ fires: { values: { routingMode: 'native', autoDirectNodeRoutes: true } }, remedy: 'undo' }],

@@ -39,16 +39,16 @@ export const stagesKeepServices: Rule = {
     'ceph-refused:NODE':
       "without kube-proxy, Ceph refuses Rook's monitors on that node, whose kernel is older than Linux 5.8",
     'clients-hidden:NAMESPACE/SERVICE':
-      "that `Local` Service may see [ServiceLB's pod](../traffic.md#without-kube-proxy) instead of its clients",
+      "that `Local` Service may see [ServiceLB's pod](traffic.md#without-kube-proxy) instead of its clients",
     'service-opens:NAMESPACE/SERVICE':
       "clients outside the cluster may get past that Service's policies as ServiceLB's pod",
     'outside-clients:NAMESPACE/SERVICE':
       "clients that a policy admits by `ipBlock` lose that Service behind ServiceLB's pod",
     'distribution-ends:NAMESPACE/SERVICE':
-      'that Service [loses its `trafficDistribution` or topology hints](../values.md#topology-hints)',
+      'that Service [loses its `trafficDistribution` or topology hints](#affinity-kept)',
     'external-ip:NAMESPACE/SERVICE': "nodes or pods lose the Service's `externalIPs`",
     'large-datagrams:NAMESPACE/SERVICE':
-      "with DSR, or through ServiceLB's pod, that Service [loses large UDP datagrams](../traffic.md#with-dsr) from outside",
+      "with DSR, or through ServiceLB's pod, that Service [loses large UDP datagrams](traffic.md#with-dsr) from outside",
     'loopback-port:NAMESPACE/NAME':
       "a port stops answering on 127.0.0.1: a workload's host port before Linux 5.14, or a Service's NodePort outside your `nodePort.range`",
     'node-port-callers:NAMESPACE/NAME': "a policy cuts pods' calls of this Service's port on another node",
@@ -81,7 +81,7 @@ export const stagesKeepServices: Rule = {
     return orFine(found, here, 'the values add no limitation')
   },
   reason:
-    'Cilium [serves Services differently](../values.md#without-kube-proxy) from kube-proxy, and values such as DSR add limitations. Those that the installed values have already are not judged again.',
+    'Cilium [serves Services differently](traffic.md#without-kube-proxy) from kube-proxy, and values such as DSR add limitations. Those that the installed values have already are not judged again.',
   remedy: 'Write the value that the finding names, change the Service, or keep kube-proxy.',
   restsOn: { source: 'Cilium v1.19.6, Documentation/network/kubernetes/kubeproxy-free.rst', report: 'cilium#44730' },
   examples: [{ fires: { values: { kubeProxyReplacement: true, nodePort: { range: '40000,30000' } } }, remedy: 'undo' }],

@@ -170,7 +170,7 @@ export const masqueradingKept: Rule = {
   onlyAtStart: true,
   find: (_now, run, here) => networksUnmasqueraded(run, here),
   reason:
-    'Cilium does not masquerade packets to the range for native routing, or to those that the ip-masq-agent spares. Machines there can answer only if they have a route to the pods, and nothing on the nodes shows whether they do.',
+    "Cilium does not masquerade packets to the range for native routing, or to those that the ip-masq-agent spares. Machines there can answer only if they have a route to the pods, and nothing on the nodes shows whether they do. The range counts with a tunnel too, and the often copied `10.0.0.0/8` covers many LANs. `ipMasqAgent` without a configuration spares all private ranges, and `enableIPv4Masquerade: false` spares everything. The rule compares these with the nodes' networks and the recorded flows.",
   remedy: "Spare only the pods' own range.",
   restsOn: { source: 'Cilium v1.19.6, pkg/ipmasq/ipmasq.go' },
   examples: [{ fires: { 'values.enableIPv4Masquerade': false }, remedy: 'undo' }],

@@ -78,7 +78,7 @@ export const apiAcceptsWrites: Rule = {
       return made.length === 0 ? of === undefined || effects.has(of) : purpose === 'service'
     }),
   reason:
-    'An admission policy or a webhook could stop the run half-way, so pre-flight sends each kind of write as a dry run. Those of Services are tried again before the commit.',
+    'An admission policy or a webhook could stop the run half-way, so pre-flight sends each kind of write as a dry run. Those of Services are tried again before the commit. The dry runs miss policies that apply to deletions or to the API group `cilium.io`.',
   remedy: 'Let that policy or webhook allow the user `system:admin` during the run.',
   restsOn: { own: 'the steps that write to the API' },
   examples: [

@@ -1,4 +1,4 @@
-/** The paths on which UDP is tried, and with which sizes. Pure: docs/diagnose-and-verify.md#udp */
+/** The paths on which UDP is tried, and with which sizes. Pure: docs/reference/probes.md#udp */
 
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'

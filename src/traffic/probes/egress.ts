@@ -1,4 +1,4 @@
-/** Egress from the cluster: a pod knocks at a machine outside, and the nodes are the control. docs/diagnose-and-verify.md#ways-out */
+/** Egress from the cluster: a pod knocks at a machine outside, and the nodes are the control. docs/reference/probes.md#ways-out */
 import ipaddr from 'ipaddr.js'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Nodes } from '../../access/ssh/node.ts'

@@ -1,4 +1,4 @@
-/** Whether a new pod gets a network that works: docs/diagnose-and-verify.md#a-new-pod */
+/** Whether a new pod gets a network that works: docs/reference/probes.md#a-new-pod */
 import { randomBytes } from 'node:crypto'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
