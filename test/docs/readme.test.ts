@@ -23,6 +23,15 @@ test('the picture is the one that its caption describes, from the minor version 
   ).toBe(true)
 })
 
+test("the README's lines of a runbook are in the default one, in that order", () => {
+  const [, excerpt] = /```ts\n(.*?)\n```/s.exec(readme)
+  let rest = readFileSync('runbooks/k3s-flannel-to-cilium-in-place.ts', 'utf8')
+  for (const line of excerpt.split('\n')) {
+    expect(rest).toContain(line)
+    rest = rest.slice(rest.indexOf(line) + line.length)
+  }
+})
+
 test('the steps of the move by hand exist', () => {
   const [table] = /^\| by hand .*?\n\n/ms.exec(readFileSync('docs/steps.md', 'utf8'))
   const ids = table.split('\n').flatMap(

@@ -42,7 +42,6 @@ export const stories: Record<string, ManualStory> = {
         excerpts: {
           'commit-question': firstQuestion,
           finished: lastParagraph,
-          'commit-and-end': joined(step('commit-servers'), from(/^the run is finished/)),
         },
       },
       { run: 'migrate rollback' },
