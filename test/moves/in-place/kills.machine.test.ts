@@ -69,7 +69,8 @@ describeOnNodes('killed before each of its changes', () => {
       const wasKilledBack = await isKilled(n0, await requestNow(n0, 'flannel'), change)
       await switchNode(n0, 'flannel')
       for (const connection of [...held, fresh]) await connection.use()
-      expect(await nodeState(n0)).toEqual(flannels)
+      // If the killed request has noted its network, the keeper removes the trial's rules.
+      await eventually(() => nodeState(n0)).toEqual(flannels)
       return wasKilledThere || wasKilledBack
     })
     expect(kills).toBeGreaterThan(8)
