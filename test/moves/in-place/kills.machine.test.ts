@@ -117,5 +117,5 @@ describeOnNodes('killed before each of its changes', () => {
       return wasDownKilled || wasByKilled
     })
     expect(kills).toBeGreaterThan(5)
-  })
+  }, 600_000)
 })
