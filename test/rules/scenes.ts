@@ -126,6 +126,11 @@ export const scenes = {
   purge: before(onCilium, 'kube-router-purge'),
   simulated: before(once(() => read(simulated))),
   recovery: before(home, 'cilium-crashloop-recovery'),
+  /** A user's runbook that restarts the agents, and names no state to start from. */
+  'any-state': once(async () => ({
+    ...(await onCilium()),
+    situationOf: (cluster) => atStart(cluster, ['restarts-agents']),
+  })),
   stuck: before(home, 'stuck-pods'),
   prepared: during(after(simulated, 'run --until proved'), resume),
   trial: during(inTrial, resume),

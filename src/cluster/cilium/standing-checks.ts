@@ -91,7 +91,9 @@ export const noOtherMove: Rule = {
   reason: 'Other runbooks know nothing of what a move in place keeps on the nodes.',
   remedy: 'Finish that move with `migrate resume`, or undo it with `migrate rollback`.',
   restsOn: { own: 'the keeper, which holds each node on one network' },
-  examples: [{ in: 'revert', fires: { 'installed.podAnnotations': { [stageAnnotation]: 'trial' } }, remedy: 'undo' }],
+  examples: [
+    { in: 'any-state', fires: { 'installed.podAnnotations': { [stageAnnotation]: 'trial' } }, remedy: 'undo' },
+  ],
 }
 
 export const nodesAgree: Rule = {

@@ -129,7 +129,9 @@ test('what the facts of an older version lack is not compared', () => {
 test('an edit of the unit that systemd has not loaded blocks a run and a rollback', () => {
   const facts = edited('a1', [], '')
   facts.nodes.a1.k3s.unloadedFiles = ['/etc/systemd/system/k3s-agent.service']
-  expect(beforeRestart(facts).filter(isBlocking)).toMatchObject([{ fix: expect.stringMatching(/^on a1: systemctl daemon-reload/) }])
+  expect(beforeRestart(facts).filter(isBlocking)).toMatchObject([
+    { fix: expect.stringMatching(/^on a1: systemctl daemon-reload/) },
+  ])
   expect(names(beforeRestartBack(edited('a1', [], ''), facts))).toEqual([
     'file-applied:/etc/systemd/system/k3s-agent.service',
   ])
