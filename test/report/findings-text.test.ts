@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Finding } from '../../src/engine/model.ts'
-import { about, otherId } from '../../src/model/steps/finding.ts'
+import { checkOf, otherId } from '../../src/model/steps/finding.ts'
 import { findingsText, preflightText } from '../../src/report/findings-text.ts'
 import { preflightJson, preflightSchema } from '../../src/report/json-reports.ts'
 
@@ -43,7 +43,7 @@ test('what blocks comes first, what passed comes last, and equal findings are sh
 const short = (found: readonly Finding[]) => preflightText(found, { colour: false, width: 80, verbose: false })
 
 test('findings that differ only in the name of their node are one', () => {
-  const check = about('node-ip', 'node-ip is set')
+  const check = checkOf('node-ip', 'node-ip is set')
   const found = ['s1', 's2'].map((name) => check.on(name).warns(`${name} has none, unlike s10`, `set it on ${name}.`))
   const other = check.on('s3').warns('s3 has two', 'set it on s3.')
   expect(short([...found, other]).slice(0, 5)).toEqual([
@@ -56,12 +56,12 @@ test('findings that differ only in the name of their node are one', () => {
 })
 
 test('a node that is named like a word of the finding does not split it', () => {
-  const found = ['server', 'a1'].map((name) => about('x', 'y').on(name).warns('the server is slow'))
+  const found = ['server', 'a1'].map((name) => checkOf('x', 'y').on(name).warns('the server is slow'))
   expect(short(found)[1]).toBe('  - server, a1: the server is slow')
 })
 
 test('notes are counted, and all that was never tried is one warning. --verbose has everything', () => {
-  const check = about('proved', 'it is tested')
+  const check = checkOf('proved', 'it is tested')
   const found = [
     check.untried('the move is not tested with 1.20.5. The run tries it', 'rehearse'),
     check.untried('hubble is not tested', 'try it'),
@@ -80,7 +80,7 @@ test('notes are counted, and all that was never tried is one warning. --verbose 
 })
 
 test("a warning of somebody's own check keeps its title", () => {
-  expect(short([about(otherId, 'the backup is fresh').warns('no')])).toContain('    Expected: the backup is fresh')
+  expect(short([checkOf(otherId, 'the backup is fresh').warns('no')])).toContain('    Expected: the backup is fresh')
 })
 
 test('after a run, nothing is said about blocking one', () => {
@@ -111,7 +111,7 @@ test('the JSON is of its schema, and says whether a run would be refused', () =>
 })
 
 test('a finding that differs between nodes only in figures is one warning, with each figure', () => {
-  const disk = about('etcd-disk', 'fast')
+  const disk = checkOf('etcd-disk', 'fast')
   const slow = [12, 31, 12, 40].map((ms, at) =>
     disk.on(`s${at + 1}`).warns(`99 % take ${ms} ms on s${at + 1}`, 'move it'),
   )
@@ -123,7 +123,7 @@ test('a finding that differs between nodes only in figures is one warning, with 
 })
 
 test('findings of one node, or with other advice, stay apart', () => {
-  const port = about('port', 'open')
+  const port = checkOf('port', 'open')
   const count = (...found: Finding[]) => findingsText(found, { colour: false, width: 200, verbose: false })[0]
   expect(count(port.on('s1').warns('port 80'), port.on('s1').warns('port 81'))).toBe('Warnings (2)')
   expect(count(port.on('s1').warns('port 80', 'open 80'), port.on('s2').warns('port 81', 'open 81'))).toBe(

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { asRecords } from '../../src/evidence/baseline/compare-pairs.ts'
 import { comparePeriods } from '../../src/evidence/baseline/compare-periods.ts'
-import { about } from '../../src/model/steps/finding.ts'
+import { checkOf } from '../../src/model/steps/finding.ts'
 import { trialFinding } from '../../src/moves/in-place/trial.ts'
 import { type Verified, verifiedSchema } from '../../src/report/json-reports.ts'
 import { verdictOf, verifyTable, verifyText } from '../../src/report/verify-text.ts'
@@ -118,7 +118,7 @@ test('when all is well, it says so first, and fits on a screen', () => {
 })
 
 test('a check without an answer is no good verdict', () => {
-  const findings = [about('x', 'the tunnel is up').unknown('a1 is down')]
+  const findings = [checkOf('x', 'the tunnel is up').unknown('a1 is down')]
   expect(verifyText({ ...well, findings }, screen)[0]).toBe('Not verified: a check could not be made.')
 })
 
@@ -168,7 +168,7 @@ test('before and now. What was not measured is not a zero', () => {
 
 test('a loss that the plan named is not called nothing', () => {
   const findings = [
-    about('foretold-paths', 'pods reach NodePorts').warns('as the plan announced, a/b lost one', 'use its name'),
+    checkOf('foretold-paths', 'pods reach NodePorts').warns('as the plan announced, a/b lost one', 'use its name'),
   ]
   expect(verifyText({ ...well, findings }, screen)[0]).toMatch(
     /^Some connections no longer work, as the plan announced\./,

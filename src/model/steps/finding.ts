@@ -12,6 +12,11 @@ export const titles = new Map<string, string>()
  */
 export function about(id: string, title: string): Check {
   titles.set(id, title)
+  return checkOf(id, title)
+}
+
+/** One that the manual does not list. */
+export function checkOf(id: string, title: string): Check {
   return { id, title, ...findingsOf(id, title), on: (target) => findingsOf(id, title, target) }
 }
 

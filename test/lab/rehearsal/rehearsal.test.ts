@@ -5,7 +5,7 @@ import { planNodes } from '../../../src/lab/layout.ts'
 import { kernelsNotTried, kernelsOfCopy } from '../../../src/lab/rehearsal/kernels.ts'
 import { rehearsalText, rehearsedLine } from '../../../src/lab/rehearsal/page.ts'
 import { changedSince, outlineOf, type Rehearsal, sortFindings } from '../../../src/lab/rehearsal/rehearsal.ts'
-import { about } from '../../../src/model/steps/finding.ts'
+import { checkOf } from '../../../src/model/steps/finding.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
@@ -22,7 +22,7 @@ test('names what has changed since a rehearsal', () => {
 })
 
 test('what never worked on the copy is listed as not tested, and not as different', () => {
-  const [ports, dns] = [about('host-ports', 'host ports answer'), about('dns', 'DNS answers')]
+  const [ports, dns] = [checkOf('host-ports', 'host ports answer'), checkOf('dns', 'DNS answers')]
   const found = [ports.fine('1 works'), ports.warns('2 are lost'), ports.unsure('3 never worked'), dns.warns('denied')]
   expect(sortFindings(found)).toEqual({
     differences: [{ level: 'warns', title: 'host ports answer', target: '', detail: '2 are lost' }],

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import { isBlocking } from '../../../src/engine/model.ts'
 import { inventorySchema } from '../../../src/inventory/schema.ts'
-import { about, withAccepted } from '../../../src/model/steps/finding.ts'
+import { checkOf, withAccepted } from '../../../src/model/steps/finding.ts'
 import { findingsText } from '../../../src/report/findings-text.ts'
 
-const check = about('other', 'the files stay')
+const check = checkOf('other', 'the files stay')
 const harm = check.harms(['reset:a.yaml', 'reset:b.yaml'], 'two files are reset', 'copy them')
 const shown = (...findings) => findingsText(findings, { colour: false, width: 200, verbose: false }).join('\n')
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { Rendering } from '../../../src/cluster/values/chart-facts.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
 import type { PlanningContext } from '../../../src/model/steps/declare.ts'
-import { about } from '../../../src/model/steps/finding.ts'
+import { checkOf } from '../../../src/model/steps/finding.ts'
 import { brokenIn } from '../../../src/moves/stages/chart-checks.ts'
 import { valueSets } from '../../../src/moves/stages/value-sets.ts'
 import { planAgain } from '../../../src/run/plan-check.ts'
@@ -180,7 +180,7 @@ test('a warning does not hide a blocker of the same key', () => {
   const [context, path] = [contextWith('{}'), 'devices']
   const judge = () =>
     ['warns', 'blocks', 'warns'].map((level) => ({ level, path, what: 'is bad', instead: 'remove it' }))
-  const found = brokenIn(context, [{ stage: 'settings', values: {} }], about('some', 'check'), judge)
+  const found = brokenIn(context, [{ stage: 'settings', values: {} }], checkOf('some', 'check'), judge)
   expect(found.map(({ level }) => level)).toEqual(['warns', 'blocks'])
 })
 

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest'
 import { policiesStayOn } from '../../../src/cluster/values/policies-off.ts'
-import { about, newSince } from '../../../src/model/steps/finding.ts'
+import { checkOf, newSince } from '../../../src/model/steps/finding.ts'
 import { onCilium, wanting } from '../../support/hosts.ts'
 import { stagesFit } from '../../support/stage-rules.ts'
 
@@ -50,7 +50,7 @@ test('the bandwidth manager would replace a shaper only on a device of Cilium', 
 })
 
 test('a harm that one object suffers already does not hide that of another', () => {
-  const harm = (...names: string[]) => about('some', 'some').harms(names, 'lost', 'repair')
+  const harm = (...names: string[]) => checkOf('some', 'some').harms(names, 'lost', 'repair')
   expect(namesIn(newSince([harm('a')], [harm('a', 'b')]))).toContain('b')
   expect(newSince([harm('a', 'b')], [harm('a')])).toEqual([])
 })
