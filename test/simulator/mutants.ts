@@ -123,7 +123,7 @@ export const mutants: Readonly<Record<string, Mutant>> = {
   },
 
   'Cilium is kept to no node': {
-    caughtBy: /^P7: .*changed outside the run.*: nodeSelector/,
+    caughtBy: /^P5: Cilium came to \w+ before it was healthy/,
     alter: (context) => ({
       ...context,
       world: {
