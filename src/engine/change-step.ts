@@ -271,6 +271,9 @@ async function verifyFoundDone<Facts, World>(
   await endOnTrouble(session, step.id, planned.title, [{ target, trouble }])
 }
 
+/** The rules ran when the task began, and a new look takes about as long. */
+const justNowMs = 1_000
+
 /** Intent, apply, verify, done. Returns what went wrong, after it was written to the journal. */
 export async function makeChange<Facts, World>(
   session: Session<Facts, World>,
@@ -288,8 +291,12 @@ export async function makeChange<Facts, World>(
   const startedMs = context.clock.nowMs()
   context.emit({ kind: 'task-started', ...about, summary, timeoutMs })
   const trouble = await runTask(session, { ...about, timeoutMs, wave }, async (task) => {
+    const checkRules = async () => {
+      if (context.clock.nowMs() - startedMs > justNowMs)
+        await context.checkStep?.(session.state(), { stepId: step.id, targets: [target], isInDoubt: false }, task)
+    }
     faultPoint('task.beforeApply', step.id)
-    await operation.apply(context.world, target, change, task)
+    await operation.apply(context.world, target, change, { ...task, checkRules })
     faultPoint('task.afterApply', step.id)
     await verify(session, step, job, task)
   })

@@ -58,6 +58,11 @@ export interface TaskContext {
   readonly patienceMs?: number
   /** Only there too. Looks at the cluster again, and throws unless the rollback would still begin this task on the target. */
   recheck?(target: Target): Promise<void>
+  /**
+   * Only on the way forward. Runs the rules about the step's effects again, unless they have just run. Call it before an effect
+   * that follows a wait. @throws FindingsError
+   */
+  checkRules?(): Promise<void>
   /** The tasks that run at the same time. They all get the same object. Absent outside a step's own changes. */
   readonly wave?: RunningWave
 }
