@@ -1,8 +1,9 @@
 import { BlockedError, FailedError, InputError, MigrateError, messageOf } from '../base/errors.ts'
+import { allEnded } from './all-ended.ts'
 import { checkWithin } from './check-within.ts'
 import { faultPoint } from './fault-point.ts'
 import { isEarlierRelease } from './formats.ts'
-import { type Difference, differences, type Json } from './json.ts'
+import { type Difference, differences, type Json, shortJson } from './json.ts'
 import {
   type ChangeStep,
   type PlannedStep,
@@ -15,7 +16,7 @@ import {
 import { nextCommandText, rollbackCommand } from './next-commands.ts'
 import { factsSoFar, lockTargets, refuseObstacle, type Session, stopRun } from './session.ts'
 import { nextTaskId, notUndone, type TaskState } from './state.ts'
-import { allEnded, endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
+import { endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
 import { wavesOf } from './waves.ts'
 
 /** The change that a target needs now, by its latest facts. */
@@ -233,11 +234,7 @@ const isPartOf = (whole: Json | undefined, part: Json): boolean =>
   Array.isArray(whole) && Array.isArray(part) && part.every((one) => whole.includes(one))
 
 function shorten(moved: readonly Difference[]): string {
-  const show = (value: unknown): string => {
-    const text = value === undefined ? 'nothing' : JSON.stringify(value)
-    return text.length > 80 ? `${text.slice(0, 79)}…` : text
-  }
-  const shown = moved.slice(0, 3).map(({ path, before, now }) => `${path}: ${show(before)} → ${show(now)}`)
+  const shown = moved.slice(0, 3).map(({ path, before, now }) => `${path}: ${shortJson(before)} → ${shortJson(now)}`)
   return [...shown, ...(moved.length > 3 ? [`and ${moved.length - 3} more`] : [])].join('; ')
 }
 

@@ -1,4 +1,4 @@
-import { BlockedError, InputError, MigrateError, messageOf } from '../base/errors.ts'
+import { BlockedError, InputError, MigrateError, messageOf, nullIfFailed } from '../base/errors.ts'
 import { visible } from '../base/visible.ts'
 import { JournalFailure } from './journal.ts'
 import {
@@ -191,12 +191,9 @@ async function targetsWithWork<Facts, World>(
   { operation }: ChangeStep<Facts, World>,
   targets: readonly Target[],
 ): Promise<readonly Target[]> {
-  try {
-    session.facts = await session.context.reader.read(operation.reads, targets, session.facts)
-  } catch (error) {
-    if (error instanceof MigrateError) return []
-    throw error
-  }
+  const facts = await session.context.reader.read(operation.reads, targets, session.facts).catch(nullIfFailed)
+  if (facts === null) return []
+  session.facts = facts
   return targets.filter((target) => operation.diff(session.facts, target) !== null)
 }
 

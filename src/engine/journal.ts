@@ -25,15 +25,6 @@ export interface JournalStore {
   cut(length: number, asideName: string): Promise<void>
 }
 
-export interface Journal {
-  readonly name: string
-  readonly entries: readonly JournalEntry[]
-  /** Resolves when the record is durable. After one failure every call throws: without a record nothing may be done. */
-  append(record: JournalRecord): Promise<JournalEntry>
-  /** Aborted by the first failure, so that running tasks stop as well. */
-  readonly failure: AbortSignal
-}
-
 /**
  * A write to the journal or its fsync failed. What is on the disk is then unknown (the kernel may have marked the pages
  * clean), so the write is not repeated and no node is changed any further.
@@ -75,7 +66,7 @@ export async function openJournal(
     await store.cut(goodBytes, asideName)
     torn = { line: entries.length + 1, bytes: bytes.length - goodBytes, asideName }
   }
-  return { journal: new ChainedJournal(store, clock, entries, head), torn }
+  return { journal: new Journal(store, clock, entries, head), torn }
 }
 
 /** Only reads the entries and repairs nothing: for `status` and the report. */
@@ -155,34 +146,27 @@ function checkLine(name: string, chain: Chain, value: unknown): JournalEntry {
 export const lastWriter = (entries: readonly JournalEntry[]): string | undefined =>
   entries.findLast((entry) => entry.kind === 'run-started' || entry.kind === 'resumed')?.toolVersion
 
-class ChainedJournal implements Journal {
+export class Journal {
+  readonly name: string
+  readonly entries: JournalEntry[]
+  readonly #failure = new AbortController()
+  /** Aborted by the first failure, so that running tasks stop as well. */
+  readonly failure = this.#failure.signal
   readonly #store: JournalStore
   readonly #clock: Clock
-  readonly #entries: JournalEntry[]
-  readonly #failure = new AbortController()
   #head: string
   /** Orders the appends of parallel tasks: each line holds the digest of the one before. */
   #queue: Promise<unknown> = Promise.resolve()
 
   constructor(store: JournalStore, clock: Clock, entries: JournalEntry[], head: string) {
+    this.name = store.name
+    this.entries = entries
     this.#store = store
     this.#clock = clock
-    this.#entries = entries
     this.#head = head
   }
 
-  get name(): string {
-    return this.#store.name
-  }
-
-  get entries(): readonly JournalEntry[] {
-    return this.#entries
-  }
-
-  get failure(): AbortSignal {
-    return this.#failure.signal
-  }
-
+  /** Resolves when the record is durable. After one failure every call throws: without a record nothing may be done. */
   append(record: JournalRecord): Promise<JournalEntry> {
     const appended = this.#queue.then(() => this.#write(record))
     // Later appends fail by `failure`, not by the error of this one.
@@ -193,9 +177,9 @@ class ChainedJournal implements Journal {
   async #write(record: JournalRecord): Promise<JournalEntry> {
     this.#failure.signal.throwIfAborted()
     const time = new Date(this.#clock.nowMs()).toISOString()
-    const entry: JournalEntry = { seq: this.#entries.length, time, prev: this.#head, ...record }
+    const entry: JournalEntry = { seq: this.entries.length, time, prev: this.#head, ...record }
     const line = JSON.stringify(entry)
-    const problem = whyUnreadable(line, this.#entries)
+    const problem = whyUnreadable(line, this.entries)
     if (problem !== null) {
       const next =
         'This is a bug in migrate, and the journal is intact. To see how the run can continue: migrate status'
@@ -207,7 +191,7 @@ class ChainedJournal implements Journal {
     } catch (cause) {
       this.#fail(new JournalFailure(this.name, cause))
     }
-    this.#entries.push(entry)
+    this.entries.push(entry)
     this.#head = sha256(line)
     faultPoint('journal.afterAppend', record.kind)
     return entry

@@ -1,7 +1,14 @@
 import { createHash, hash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
+import { z } from 'zod'
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [key: string]: Json }
+
+/**
+ * Any value that JSON.parse has returned. Only its absence is wrong. zod's own schema checks every value inside, which takes longer
+ * than everything else about a journal.
+ */
+export const parsedJson: z.ZodType<Json> = z.custom<Json>((value) => value !== undefined, 'expected a value')
 
 /** SHA-256 of UTF-8 text or of bytes, in hex. */
 export function sha256(content: string | Uint8Array): string {
@@ -55,6 +62,12 @@ export function differences(before: Json | undefined, now: Json | undefined, pat
     return [...keys].flatMap((key) => differences(before[key], now[key], `${path}${member(key)}`))
   }
   return [{ path, before, now }]
+}
+
+/** One side of a difference, for a message. */
+export function shortJson(value: Json | undefined): string {
+  const text = value === undefined ? 'nothing' : JSON.stringify(value)
+  return text.length > 80 ? `${text.slice(0, 79)}…` : text
 }
 
 function member(key: string): string {

@@ -1,13 +1,5 @@
-/** Locking in a hurry: a slow place does not hold up a rollback. */
-import type { Clock } from './model.ts'
-
 /** How long a place is waited for in a hurry. A login over a slow line takes one or two seconds. */
-const momentMs = 2_500
-
-export async function forAMoment(clock: Clock, work: Promise<void>): Promise<void> {
-  const over = new AbortController()
-  await Promise.race([work, clock.sleep(momentMs, over.signal)]).finally(() => over.abort())
-}
+export const momentMs = 2_500
 
 /** Attempts to lock that go on while nobody waits for them. None of these promises rejects. */
 export class Attempts<Place> {

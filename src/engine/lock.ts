@@ -1,7 +1,9 @@
 import { z } from 'zod'
 import { BlockedError, FailedError, messageOf } from '../base/errors.ts'
+import { within } from '../base/within.ts'
+import { allEnded } from './all-ended.ts'
 import { faultPoint } from './fault-point.ts'
-import { Attempts, forAMoment } from './lock-attempts.ts'
+import { Attempts, momentMs } from './lock-attempts.ts'
 import type { Clock, Target } from './model.ts'
 
 /** Who holds a lock. It is written into the lock, so that others can see it. Nothing in it is secret. */
@@ -59,45 +61,6 @@ export interface LockOptions {
   mayBeAlive(owner: LockOwner): boolean
 }
 
-export interface HeldLocks {
-  readonly nonce: string
-  /** Names of the locked places. */
-  readonly places: readonly string[]
-  /** Names of the places that did not answer, or not yet. */
-  readonly unasked: readonly string[]
-  /** Names of the places whose answer may still come. Only in a hurry. */
-  readonly awaited: readonly string[]
-  /** The nodes among `unasked`. */
-  readonly unlocked: readonly Target[]
-  /** The lock that an earlier process of this run had left. */
-  readonly tookOver: LockOwner | null
-  /** Whether a place other than the first, which is this machine, had a lock of this run. */
-  readonly wasKept: boolean
-  /** May be a lock of this run too, when its process seemed to be alive. */
-  readonly broke: LockOwner | null
-  /**
-   * Waits until each place is locked, or known not to answer.
-   * @returns the nodes that a run needs and that do not answer, with why
-   * @throws BlockedError as takeLocks
-   */
-  settle(): Promise<ReadonlyMap<Target, FailedError>>
-  /**
-   * Locks those of these targets that did not answer before.
-   * @param brokenRuns runs whose locks this run has broken: their locks are broken here too
-   * @throws as takeLocks
-   */
-  lockMissing(targets: readonly Target[], brokenRuns: Iterable<string>): Promise<void>
-  /** Asks one node. One that does not answer proves nothing. @throws BlockedError when somebody has broken the lock since */
-  mustHold(): Promise<void>
-  /**
-   * Releases the places that a run can do without, also of what earlier processes of this run left there. A rollback does that
-   * before it counts as finished, so that it can be repeated if the API has just gone down.
-   * @returns the refusals
-   */
-  releaseOptional(): Promise<string[]>
-  release(): Promise<void>
-}
-
 /**
  * Locks all places or none. The order matters: two operators who start at once meet at the first node. A lock that an
  * earlier process of the same run left is taken over. It stays even when another place refuses: that run is unfinished.
@@ -107,7 +70,7 @@ export interface HeldLocks {
  * @throws FailedError: a place that must answer did not
  */
 export async function takeLocks(options: LockOptions, hurry?: Clock): Promise<HeldLocks> {
-  const locks = new Locks(options)
+  const locks = new HeldLocks(options)
   try {
     await locks.takeAll(hurry)
   } catch (error) {
@@ -117,8 +80,10 @@ export async function takeLocks(options: LockOptions, hurry?: Clock): Promise<He
   return locks
 }
 
-class Locks implements HeldLocks {
+export class HeldLocks {
+  /** The lock that an earlier process of this run had left. */
   tookOver: LockOwner | null = null
+  /** May be a lock of this run too, when its process seemed to be alive. */
   broke: LockOwner | null = null
   readonly #options: LockOptions
   readonly #taken = new Set<LockPlace>()
@@ -139,22 +104,27 @@ class Locks implements HeldLocks {
     return this.#options.owner.nonce
   }
 
+  /** Names of the locked places. */
   get places(): string[] {
     return namesOf(this.#inOrder(this.#taken))
   }
 
+  /** Names of the places that did not answer, or not yet. */
   get unasked(): string[] {
     return namesOf(this.#notTaken())
   }
 
+  /** Names of the places whose answer may still come. Only in a hurry. */
   get awaited(): string[] {
     return namesOf(this.#inOrder(new Set(this.#attempts.open())))
   }
 
+  /** The nodes among `unasked`. */
   get unlocked(): Target[] {
     return this.#notTaken().flatMap(({ target }) => target ?? [])
   }
 
+  /** Whether a place other than the first, which is this machine, had a lock of this run. */
   get wasKept(): boolean {
     return this.#options.places.slice(1).some((place) => this.#takenOver.has(place))
   }
@@ -167,7 +137,8 @@ class Locks implements HeldLocks {
       if (this.#options.breakNonce === undefined && this.#firstNode()) later.push(place)
       else await this.#takeAtStart(place, hurry)
     }
-    await atOnce(later, (place) => this.#takeAtStart(place, hurry))
+    // All are waited for, so that none is locked after an error.
+    await allEnded(later.map((place) => this.#takeAtStart(place, hurry)))
     if (hurry !== undefined && !this.#firstNode()) await this.#awaitOneNode(hurry)
   }
 
@@ -177,6 +148,7 @@ class Locks implements HeldLocks {
     await this.#release(this.#inOrder(this.#taken).filter((place) => !this.#takenOver.has(place)))
   }
 
+  /** Asks one node. One that does not answer proves nothing. @throws BlockedError when somebody has broken the lock since */
   async mustHold(): Promise<void> {
     const place = this.#firstNode()
     const holder = await place?.inspect().catch((error: unknown) => {
@@ -190,6 +162,11 @@ class Locks implements HeldLocks {
     })
   }
 
+  /**
+   * Waits until each place is locked, or known not to answer.
+   * @returns the nodes that a run needs and that do not answer, with why
+   * @throws BlockedError as takeLocks
+   */
   async settle(): Promise<ReadonlyMap<Target, FailedError>> {
     await this.#attempts.ended()
     this.#attempts.throwIfFailed()
@@ -201,6 +178,11 @@ class Locks implements HeldLocks {
     )
   }
 
+  /**
+   * Locks those of these targets that did not answer before.
+   * @param brokenRuns runs whose locks this run has broken: their locks are broken here too
+   * @throws as takeLocks
+   */
   async lockMissing(targets: readonly Target[], brokenRuns: Iterable<string>): Promise<void> {
     for (const run of brokenRuns) this.#brokenRuns.add(run)
     for (const place of [...this.#skipped, ...this.#down.keys()]) {
@@ -211,6 +193,11 @@ class Locks implements HeldLocks {
     }
   }
 
+  /**
+   * Releases the places that a run can do without, also of what earlier processes of this run left there. A rollback does that
+   * before it counts as finished, so that it can be repeated if the API has just gone down.
+   * @returns the refusals
+   */
   async releaseOptional(): Promise<string[]> {
     const refusals = await this.#releaseLeftovers()
     for (const place of this.#inOrder(this.#taken).filter((one) => one.mayBeUnreachable && !isNode(one)))
@@ -251,14 +238,14 @@ class Locks implements HeldLocks {
       if (!isNode(place) || !isNoAnswer(error)) throw error
       this.#down.set(place, error)
     })
-    await forAMoment(hurry, this.#attempts.add(place, unlessDown))
+    await within(hurry, momentMs, this.#attempts.add(place, unlessDown))
     this.#attempts.throwIfFailed()
   }
 
   /** No node has answered within its moment. All may be waiting for a password. */
   async #awaitOneNode(clock: Clock): Promise<void> {
     await this.#attempts.until(() => this.#firstNode() !== undefined)
-    await forAMoment(clock, this.#attempts.ended())
+    await within(clock, momentMs, this.#attempts.ended())
     this.#attempts.throwIfFailed()
     const [first] = this.#inOrder(this.#down)
     if (first !== undefined && !this.#firstNode()) throw this.#down.get(first)
@@ -313,7 +300,7 @@ class Locks implements HeldLocks {
   /** The reverse of `takeAll`, so that the first node is held until the others are free. */
   async #release(held: readonly LockPlace[]): Promise<void> {
     const upToFirstNode = held.findIndex(isNode) + 1 || held.length
-    await atOnce(held.slice(upToFirstNode), (place) => place.release(this.nonce))
+    await allEnded(held.slice(upToFirstNode).map((place) => place.release(this.nonce)))
     for (const place of held.slice(0, upToFirstNode).toReversed()) await place.release(this.nonce)
     faultPoint('lock.released', this.#options.owner.runId)
   }
@@ -326,12 +313,6 @@ const isNode = ({ target }: LockPlace): boolean => target !== undefined
 /** A wrong host key, a password that nobody gives and a bug are no reasons to go on without a node. */
 const isNoAnswer = (error: unknown): error is FailedError =>
   error instanceof FailedError && (error.cause === undefined || error.cause instanceof FailedError)
-
-/** Waits for all places, so that none is locked after an error. Throws the error of the first one. */
-async function atOnce(places: readonly LockPlace[], work: (place: LockPlace) => Promise<void>): Promise<void> {
-  const failed = (await Promise.allSettled(places.map(work))).find(({ status }) => status === 'rejected')
-  if (failed?.status === 'rejected') throw failed.reason
-}
 
 /**
  * A place that did not answer when this run began may answer now, and still hold a lock of an earlier process of the

@@ -1,5 +1,8 @@
 import type { z } from 'zod'
 import type { Json } from './json.ts'
+import type { Finding, Guard, NodeCommand, Outage, PlannedStep, Rendering, StageFields, UndoNote } from './plan.ts'
+
+export type * from './plan.ts'
 
 /**
  * What the engine works with: operations, steps, runbooks, plans. It knows operations only by these interfaces and
@@ -13,23 +16,6 @@ export const CLUSTER: Target = 'cluster'
 
 /** Step ids are parts of unit names on nodes, and a shell completes them. */
 export const stepIdPattern = /^[a-z0-9]+(-[a-z0-9]+)*$/
-
-export interface FileDiff {
-  /** What is compared: a path, `iptables filter`, an object's name. */
-  subject: string
-  /** Text before and after; null: does not exist. Secrets are masked. */
-  before: string | null
-  after: string | null
-}
-
-/** What the operator reads about one change. */
-export interface Rendering {
-  /** One line, imperative: "delete 312 kube-router rules in filter (nft)". */
-  summary: string
-  diffs?: readonly FileDiff[]
-  /** Further details, one line each. */
-  notes?: readonly string[]
-}
 
 /** A note whose key begins with this leaves the operator something to do. A finished run ends with these notes. */
 export const toDo = 'to do '
@@ -163,9 +149,6 @@ export type Undo<World, Change> =
   /** Why it can't be undone. */
   | { readonly impossible: string }
 
-/** The part of an undo that plans and journals keep. */
-export type UndoNote = { how: string } | { notNeeded: string } | { impossible: string }
-
 export function undoNote<World, Change>(undo: Undo<World, Change>): UndoNote {
   if ('how' in undo) return { how: undo.how }
   return 'notNeeded' in undo ? { notNeeded: undo.notNeeded } : { impossible: undo.impossible }
@@ -193,36 +176,6 @@ export function bind<Facts, World, Wanted, Change>(
 export interface Effects {}
 export type Effect = keyof Effects
 
-export type Level = 'fine' | 'warns' | 'blocks' | 'unknown'
-
-/** What a check found. Something that could not be checked is `unknown` and says why, never `fine`. */
-export interface Finding {
-  /** Names the check, in every release. Absent only in what 0.7.0 and earlier stored. */
-  id?: string
-  level: Level
-  title: string
-  target?: Target
-  detail: string
-  /** What the operator can do about it. */
-  fix?: string
-  /** Only with `unknown`: the worst that it can be is a warning. Without it, it may be a blocker. */
-  atWorst?: 'warns'
-  /** Only with `warns`. `note`: nothing to decide on this cluster. `untried`: we never tried that; people read all these as one. */
-  kind?: 'note' | 'untried'
-  /** Only of a harm that the owner may accept. With `blocks`: the names that are not yet accepted. With `warns`: all are. */
-  accept?: string[]
-  /** The firewall commands that carry out `fix`. */
-  commands?: NodeCommand[]
-  /** What is still going on, and may clear it. A check waits only for a blocker that has this: patience.ts. */
-  inProgress?: string
-}
-
-/** One line for root's shell on a node. It does not depend on the order in which such lines run. */
-export interface NodeCommand {
-  node: string
-  command: string
-}
-
 /** Each node's commands, without repeats. */
 export const commandsByNode = (commands: readonly NodeCommand[]): [node: string, commands: string[]][] =>
   [...Map.groupBy(commands, ({ node }) => node)].map(([node, own]) => [
@@ -243,34 +196,6 @@ export const wholeFix = ({ fix, commands = [] }: Finding): string | undefined =>
 /** Whether a finding stops a run. Unknown counts as the worst it can be. */
 export const isBlocking = ({ level, atWorst }: Finding): boolean =>
   level === 'blocks' || (level === 'unknown' && atWorst !== 'warns')
-
-/** What a step interrupts. */
-export interface Outage {
-  what: string
-  expectedMs: number
-  /** How the journal shows its length. Absent: only probes can measure it. */
-  lasts?: OutageSpan
-}
-
-/** An outage between two records of the journal. It begins with this step's intent for its `targets`th target. */
-export interface OutageSpan {
-  targets: number
-  /** Id of the gate that ends it when it passes. */
-  until: string
-  /**
-   * In a rollback it begins with the undo of `from` on the `targets`th target, and ends when all of `until` is undone.
-   */
-  wayBack: { from: string; until: string }
-}
-
-/** A timer on each target that restores it when the operator's side can no longer reach it. The operation arms it. */
-export interface Guard {
-  targets: Target[]
-  /** It acts when it has not been renewed for this long. */
-  timeMs: number
-  /** What it then does, in a sentence. */
-  does: string
-}
 
 interface StepBase {
   /** Unique in the runbook, kebab-case. The journal and `--to` use it. */
@@ -387,14 +312,6 @@ export interface RecordStep<Facts> extends StepBase {
 
 export type Step<Facts, World> = ChangeStep<Facts, World> | GateStep<Facts> | RecordStep<Facts>
 
-/** Of a phase that is a stage: one change of settings, which the operator is asked about. A stored run is rebuilt from these. */
-export interface StageFields {
-  title: string
-  isTested: boolean
-  /** All targets change together. */
-  isAtOnce: boolean
-}
-
 export interface Phase<Facts, World> {
   readonly id: string
   readonly title: string
@@ -415,79 +332,6 @@ export interface Runbook<Facts, World, Params> {
    */
   unsettled?(facts: Facts): readonly Target[]
   phases(params: Params, facts: Facts): readonly Phase<Facts, World>[]
-}
-
-/** One change on one target, as planned. */
-export interface PlannedTask {
-  target: Target
-  /** JSON that only the step's operation understands. */
-  change: unknown
-  fingerprint: Json
-  rendering: Rendering
-}
-
-export interface PlannedStep {
-  phaseId: string
-  phaseTitle: string
-  /** Of its phase. Absent in plans of 0.18.0 and earlier. */
-  stage?: StageFields
-  stepId: string
-  title: string
-  why: string
-  kind: 'change' | 'gate' | 'record'
-  operation?: string
-  order?: 'parallel' | 'serial'
-  /** How many targets go together, wave by wave, if the cluster stays as it is. Absent: as `order` says. */
-  waves?: number[]
-  risk?: string
-  undo?: UndoNote
-  skippable?: string
-  outage?: Outage
-  /** The step's `availability`. Plan files have it under this name. */
-  membersUp?: string
-  afterwards?: string
-  delays?: string
-  exposure?: string
-  pointOfNoReturn?: string
-  guard?: Guard
-  /** For each task. */
-  timeoutMs?: number
-  /** For all its tasks together, when nothing goes wrong. */
-  takesMs?: number
-  /** Change steps: every target, in order. A target without a task needs no change. */
-  targets?: Target[]
-  /** Targets without a task that were not settled (Runbook.unsettled). They are read again before the step. */
-  unread?: Target[]
-  /** Empty for gates and records, and when no change is needed. */
-  tasks: PlannedTask[]
-  /** Never in a file: the runbook has gained this step since an earlier release made the plan. */
-  gained?: true
-}
-
-/** A file of a person's runbook. */
-export interface SourceFile {
-  /** Relative to the runbook's folder. */
-  path: string
-  sha256: string
-}
-
-/** What a plan file holds, and what `run` executes. */
-export interface Plan {
-  format: 1
-  id: string
-  createdAt: string
-  toolVersion: string
-  cluster: string
-  runbook: string
-  /** The runbook's file, then what it imports locally. Absent for a built-in runbook. */
-  source?: SourceFile[]
-  params: Json
-  inventoryDigest: string
-  factsDigest: string
-  /** Over step ids, targets and fingerprints: equal for two plans that do the same. */
-  changesDigest: string
-  findings: Finding[]
-  steps: PlannedStep[]
 }
 
 /**

@@ -1,4 +1,5 @@
 import { exitCodes, MigrateError } from '../base/errors.ts'
+import { unlessAborted } from '../base/within.ts'
 import type { Difference } from './json.ts'
 import type { Finding, Plan, PlannedStep, Target } from './model.ts'
 import type { TaskStatus } from './state.ts'
@@ -64,15 +65,7 @@ export async function untilStopped<Result>(
   work: () => Promise<Result>,
 ): Promise<Result> {
   if (stop?.aborted) throw new WaitStopped()
-  const over = new AbortController()
-  const stopped = new Promise<never>((_resolve, reject) =>
-    stop?.addEventListener('abort', () => reject(new WaitStopped()), { once: true, signal: over.signal }),
-  )
-  try {
-    return await Promise.race([stopped, work()])
-  } finally {
-    over.abort()
-  }
+  return await unlessAborted(stop, work(), () => Promise.reject(new WaitStopped()))
 }
 
 /** Where signals come from, such as `process`. */

@@ -5,87 +5,10 @@ import { textOf } from '../base/files/text.ts'
 import { parseJson, untilFirstIssue } from '../base/nesting.ts'
 import { writeDurably } from './durable-file.ts'
 import { isLaterRelease, ofLaterRelease, refuseLaterFormat, refuseOtherKind } from './formats.ts'
-import { digestOf, sha256 } from './json.ts'
+import { digestOf, parsedJson, sha256 } from './json.ts'
 import type { Plan } from './model.ts'
 import { refuseOthers } from './own-file.ts'
-import { changeSchema, findingSchema, parsedJson, undoSchema } from './records.ts'
-
-const digest = z.string().regex(/^[0-9a-f]{64}$/, 'expected a SHA-256 digest in hex')
-
-const renderingSchema = z.strictObject({
-  summary: z.string(),
-  diffs: z
-    .array(z.strictObject({ subject: z.string(), before: z.string().nullable(), after: z.string().nullable() }))
-    .exactOptional(),
-  notes: z.array(z.string()).exactOptional(),
-})
-
-const taskSchema = z.strictObject({
-  target: z.string(),
-  change: changeSchema,
-  fingerprint: parsedJson,
-  rendering: renderingSchema,
-})
-
-const stepSchema = z.strictObject({
-  phaseId: z.string(),
-  phaseTitle: z.string(),
-  stage: z.strictObject({ title: z.string(), isTested: z.boolean(), isAtOnce: z.boolean() }).exactOptional(),
-  stepId: z.string(),
-  title: z.string(),
-  why: z.string(),
-  kind: z.enum(['change', 'gate', 'record']),
-  operation: z.string().exactOptional(),
-  order: z.enum(['parallel', 'serial']).exactOptional(),
-  waves: z.array(z.int().positive()).exactOptional(),
-  risk: z.string().exactOptional(),
-  undo: undoSchema.exactOptional(),
-  skippable: z.string().exactOptional(),
-  outage: z
-    .strictObject({
-      what: z.string(),
-      expectedMs: z.number(),
-      lasts: z
-        .strictObject({
-          targets: z.int().positive(),
-          until: z.string(),
-          wayBack: z.strictObject({ from: z.string(), until: z.string() }),
-        })
-        .exactOptional(),
-    })
-    .exactOptional(),
-  membersUp: z.string().exactOptional(),
-  afterwards: z.string().exactOptional(),
-  delays: z.string().exactOptional(),
-  exposure: z.string().exactOptional(),
-  pointOfNoReturn: z.string().exactOptional(),
-  guard: z.strictObject({ targets: z.array(z.string()), timeMs: z.number(), does: z.string() }).exactOptional(),
-  timeoutMs: z.number().nonnegative().exactOptional(),
-  takesMs: z.number().nonnegative().exactOptional(),
-  targets: z.array(z.string()).exactOptional(),
-  unread: z.array(z.string()).exactOptional(),
-  tasks: z.array(taskSchema),
-})
-
-/** A plan as its file holds it. The compiler checks it against the type in model.ts. */
-export const planSchema: z.ZodType<Plan> = z.strictObject({
-  format: z.literal(1),
-  id: z.string(),
-  createdAt: z.iso.datetime(),
-  toolVersion: z.string(),
-  cluster: z.string(),
-  runbook: z.string(),
-  source: z
-    .array(z.strictObject({ path: z.string(), sha256: digest }))
-    .min(1)
-    .exactOptional(),
-  params: parsedJson,
-  inventoryDigest: z.string(),
-  factsDigest: digest,
-  changesDigest: digest,
-  findings: z.array(findingSchema),
-  steps: z.array(stepSchema),
-})
+import { planSchema, sha256Schema } from './plan.ts'
 
 /** A plan with the facts that it was made from: everything that a run needs. */
 export interface PlanFile {
@@ -95,11 +18,7 @@ export interface PlanFile {
 }
 
 const noDigest = '0'.repeat(64)
-const fileSchema = z.strictObject({
-  digest,
-  plan: planSchema,
-  facts: parsedJson,
-})
+const fileSchema = z.strictObject({ digest: sha256Schema, plan: planSchema, facts: parsedJson })
 
 /** Durable and 0600 when it resolves. */
 export async function writePlanFile(path: string, content: PlanFile): Promise<void> {
@@ -159,3 +78,5 @@ export function parsePlanFile(path: string, bytes: Uint8Array): PlanFile {
   }
   return { plan, facts }
 }
+
+export { planSchema }

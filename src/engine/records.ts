@@ -1,13 +1,8 @@
 import { z } from 'zod'
-import type { Json } from './json.ts'
-import { stepIdPattern, type UndoNote } from './model.ts'
+import { parsedJson } from './json.ts'
+import { stepIdPattern } from './model.ts'
+import { changeSchema, findingSchema, sha256Schema, undoSchema } from './plan.ts'
 
-const sha256Schema = z.string().regex(/^[0-9a-f]{64}$/)
-/**
- * Any value that JSON.parse has returned. Only its absence is wrong. zod's own schema checks every value inside, which takes longer
- * than everything else about a journal.
- */
-export const parsedJson: z.ZodType<Json> = z.custom<Json>((value) => value !== undefined, 'expected a value')
 const stepId = z.string().regex(stepIdPattern, 'expected the id of a step, such as stop-k3s')
 const target = z.string()
 const taskId = z.string()
@@ -19,21 +14,6 @@ const intent = z.int().nonnegative()
 /** A process says in its first record how it writes. One journal can have lines of several releases. */
 const writer = { format: z.int().positive().exactOptional(), toolVersion: z.string().exactOptional() }
 
-/** A Finding as files hold it. */
-export const findingSchema = z.strictObject({
-  id: z.string().exactOptional(),
-  level: z.enum(['fine', 'warns', 'blocks', 'unknown']),
-  title: z.string(),
-  target: z.string().exactOptional(),
-  detail: z.string(),
-  fix: z.string().exactOptional(),
-  atWorst: z.literal('warns').exactOptional(),
-  kind: z.enum(['note', 'untried']).exactOptional(),
-  accept: z.array(z.string()).exactOptional(),
-  commands: z.array(z.strictObject({ node: z.string(), command: z.string() })).exactOptional(),
-  inProgress: z.string().exactOptional(),
-})
-
 /** What a check found to be wrong. Absent: no check has failed, or an earlier release wrote the record. */
 const failed = z.array(findingSchema).exactOptional()
 
@@ -41,15 +21,6 @@ const failed = z.array(findingSchema).exactOptional()
 export const printedFindingSchema = findingSchema.omit({ id: true }).extend({
   id: z.string().describe('Names the check. The id stays the same in later releases; the title may change.'),
 })
-
-export const undoSchema: z.ZodType<UndoNote> = z.union([
-  z.strictObject({ how: z.string() }),
-  z.strictObject({ notNeeded: z.string() }),
-  z.strictObject({ impossible: z.string() }),
-])
-
-/** A change as files hold it: JSON that only its operation understands. */
-export const changeSchema: z.ZodType<unknown> = parsedJson
 
 /** Every kind of record in a journal. The state of a run follows from these records alone (state.ts). */
 const recordSchema = z.discriminatedUnion('kind', [
@@ -152,3 +123,5 @@ export const entrySchema = z.compile(
     recordSchema.options.map((record) => record.extend(envelope)) as unknown as typeof recordSchema.options,
   ),
 ) as unknown as z.ZodType<JournalEntry>
+
+export { parsedJson }

@@ -170,24 +170,27 @@ export function followState(entries: readonly JournalEntry[]): () => RunState {
   }
 }
 
+type Course = Pick<RunState, 'direction' | 'rollbackTo' | 'takesAlong' | 'finished'>
+const forward: Course = { direction: 'forward', rollbackTo: null, takesAlong: [], finished: null }
+
 class Fold {
   readonly #steps = new Map<string, StepDraft>()
   readonly #intents = new Map<number, Draft<IntentState>>()
   readonly #records = new Map<string, SavedRecord>()
   readonly #notes: Note[] = []
-  #checkpoints: string[] = []
-  #identity: { runId: string; planId: string; planDigest: string; startedAt: string } | null = null
-  #changedAt: string | null = null
-  #direction: RunState['direction'] = 'forward'
-  #rollbackTo: string | null = null
-  #takesAlong: readonly string[] = []
-  #finished: RunState['finished'] = null
-  #stopped: string | null = null
   readonly #brokenRuns = new Set<string>()
+  #checkpoints: string[] = []
+  #identity: Pick<RunState, 'runId' | 'planId' | 'planDigest' | 'startedAt'> = {
+    runId: null,
+    planId: null,
+    planDigest: null,
+    startedAt: null,
+  }
+  #last: Pick<RunState, 'changedAt' | 'stopped'> = { changedAt: null, stopped: null }
+  #course: Course = forward
 
   add(entry: JournalEntry): void {
-    this.#changedAt = entry.time
-    this.#stopped = entry.kind === 'stopped' ? entry.reason : null
+    this.#last = { changedAt: entry.time, stopped: entry.kind === 'stopped' ? entry.reason : null }
     switch (entry.kind) {
       case 'run-started': {
         const { runId, planId, planDigest, time } = entry
@@ -256,13 +259,10 @@ class Fold {
         break
       }
       case 'run-finished':
-        this.#finished = 'done'
+        this.#course = { ...this.#course, finished: 'done' }
         break
       case 'rollback-started':
-        this.#direction = 'rollback'
-        this.#rollbackTo = entry.to
-        this.#takesAlong = entry.later ?? []
-        this.#finished = null
+        this.#course = { direction: 'rollback', rollbackTo: entry.to, takesAlong: entry.later ?? [], finished: null }
         break
       case 'undo-intent': {
         const intent = this.#intentOf(entry)
@@ -299,33 +299,22 @@ class Fold {
       step.state ??= stepState(step)
       steps.set(step.stepId, step.state)
     }
-    const { runId = null, planId = null, planDigest = null, startedAt = null } = this.#identity ?? {}
     const isTakenOver = this.#notes.some(({ key }) => key === takenOverKey)
+    const { finished } = this.#course
+    const isOver = isTakenOver || this.#identity.runId === null || finished === 'rolled-back'
     return {
-      runId,
-      planId,
-      planDigest,
-      startedAt,
-      changedAt: this.#changedAt,
+      ...this.#identity,
+      ...this.#last,
+      ...this.#course,
       steps,
       checkpoints: [...this.#checkpoints],
       records: new Map(this.#records),
       notes: [...this.#notes],
-      direction: this.#direction,
-      rollbackTo: this.#rollbackTo,
-      takesAlong: this.#takesAlong,
-      finished: this.#finished,
-      stopped: this.#stopped,
       brokenRuns: new Set(this.#brokenRuns),
       isTakenOver,
       isSuperseded: false,
-      next: isTakenOver ? [] : this.#next(),
+      next: isOver ? [] : finished === 'done' ? ['rollback'] : ['resume', 'rollback'],
     }
-  }
-
-  #next(): RunState['next'] {
-    if (this.#identity === null || this.#finished === 'rolled-back') return []
-    return this.#finished === 'done' ? ['rollback'] : ['resume', 'rollback']
   }
 
   /** A resume runs all steps after the kept checkpoint again. */
@@ -336,10 +325,7 @@ class Fold {
       this.#step(step.stepId).status = 'undone'
       for (const task of step.tasks.values()) Object.assign(task, { foundDone: false, reopened: false })
     }
-    this.#direction = 'forward'
-    this.#rollbackTo = null
-    this.#takesAlong = []
-    this.#finished = to === null ? 'rolled-back' : null
+    this.#course = { ...forward, finished: to === null ? 'rolled-back' : null }
   }
 
   /** Once the undo of a step has begun, its checkpoint and all later ones are gone. */

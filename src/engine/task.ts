@@ -1,4 +1,5 @@
 import { FailedError, MigrateError, messageOf } from '../base/errors.ts'
+import { unlessAborted } from '../base/within.ts'
 import { JournalFailure } from './journal.ts'
 import type { RunningWave, Target, TaskContext } from './model.ts'
 import { nextCommandText } from './next-commands.ts'
@@ -80,7 +81,7 @@ export async function runTask<Facts, World>(
   }
   try {
     signal.throwIfAborted()
-    await Promise.race([work(context), rejectWhenAborted(signal, over.signal)])
+    await unlessAborted(signal, work(context), () => signal.throwIfAborted())
     return null
   } catch (error) {
     if (error instanceof JournalFailure) throw error
@@ -124,13 +125,6 @@ export async function note<Facts, World>(
   if (state().notes.some((one) => one.key === key)) return
   await journal.append({ kind: 'noted', stepId, target, key, message })
   context.emit({ kind: 'task-noted', stepId, target, message })
-}
-
-/** Rejects when `signal` is aborted. Stops listening when `over` is. */
-function rejectWhenAborted(signal: AbortSignal, over: AbortSignal): Promise<never> {
-  return new Promise((_resolve, reject) => {
-    signal.addEventListener('abort', () => reject(signal.reason), { once: true, signal: over })
-  })
 }
 
 /**
@@ -177,8 +171,4 @@ export async function endOnTrouble<Facts, World>(
   throw new FailedError(lines.join('\n'), { ...context, host: first.target, step: stepId, nextCommand }, first.error)
 }
 
-/** Waits until all have ended, then throws the first error if there is one. */
-export async function allEnded<Result>(promises: readonly Promise<Result>[]): Promise<Result[]> {
-  await Promise.allSettled(promises)
-  return await Promise.all(promises)
-}
+export { allEnded } from './all-ended.ts'

@@ -1,11 +1,13 @@
 /** Undoes the changes of one step, with a journal record before each. */
+
 import { messageOf } from '../base/errors.ts'
+import { allEnded } from './all-ended.ts'
 import { faultPoint } from './fault-point.ts'
 import type { RunningWave, Target, TaskContext } from './model.ts'
 import { WorseError } from './operator.ts'
 import { changeStep, type Session } from './session.ts'
 import { type IntentState, nextUndoTaskId, notUndone } from './state.ts'
-import { allEnded, runTask, type Task, type TaskTrouble, type Trouble } from './task.ts'
+import { runTask, type Task, type TaskTrouble, type Trouble } from './task.ts'
 import { wavesOf } from './waves.ts'
 
 /** What a rollback undoes of one step. */

@@ -1,9 +1,8 @@
 /** How a run's flows fare on Cilium. The last result stays in the run's folder, for commands that contact no node. */
 
-import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { z } from 'zod'
-import { FailedError } from '../base/errors.ts'
+import { FailedError, unlessThrown } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
 import { isInTrial } from '../cluster/cilium/standing.ts'
 import { parseFacts } from '../collect/schema.ts'
@@ -25,14 +24,8 @@ const fileOf = ({ dir }: Pick<RunFiles, 'dir'>): string => join(dir, 'flows.json
 const savedSchema = judgedFlowsSchema.extend({ format: z.literal(1) })
 
 /** null: there is none, or it is damaged. The next reading replaces it. */
-export function lastFlows(run: Pick<RunFiles, 'dir'>): JudgedFlows | null {
-  if (!existsSync(fileOf(run))) return null
-  try {
-    return savedSchema.safeParse(JSON.parse(readSaved(fileOf(run)).toString())).data ?? null
-  } catch {
-    return null
-  }
-}
+export const lastFlows = (run: Pick<RunFiles, 'dir'>): JudgedFlows | null =>
+  unlessThrown(() => savedSchema.parse(JSON.parse(readSaved(fileOf(run)).toString()))) ?? null
 
 export const keepFlows = (run: RunFiles, judged: JudgedFlows): Promise<void> =>
   writeDurably(fileOf(run), JSON.stringify({ format: 1, ...judged }))

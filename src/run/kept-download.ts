@@ -1,6 +1,7 @@
 /** A run keeps the chart that a repository gave at its start, and uses that copy when the repository no longer does. */
+
 import type { Nodes } from '../access/ssh/node.ts'
-import { MigrateError } from '../base/errors.ts'
+import { nullIfFailed } from '../base/errors.ts'
 import { type Helm, helmHere } from '../cluster/chart/helm.ts'
 import { CLUSTER, type Plan } from '../engine/model.ts'
 import type { Facts } from '../model/facts/facts.ts'
@@ -15,11 +16,8 @@ export const helmsOf = (facts: Facts, nodes: Nodes): Helm[] => [helmHere, helmOn
 /** null: no helm gets it. */
 async function pulled(helms: readonly Helm[], repo: string, version: string): Promise<Uint8Array | null> {
   for (const helm of helms) {
-    try {
-      return await helm.pull(repo, version)
-    } catch (error) {
-      if (!(error instanceof MigrateError)) throw error
-    }
+    const packed = await helm.pull(repo, version).catch(nullIfFailed)
+    if (packed !== null) return packed
   }
   return null
 }

@@ -5,7 +5,8 @@ import { Lacking } from '../access/ssh/errors.ts'
 import { readExpectedKeys } from '../access/ssh/host-keys.ts'
 import { createRedactor } from '../access/ssh/secrets.ts'
 import { operatorEnvironment, resolveEndpoint } from '../access/ssh/ssh-config.ts'
-import { InputError, MigrateError } from '../base/errors.ts'
+import { InputError, MigrateError, nullIfFailed } from '../base/errors.ts'
+import { unlessAborted } from '../base/within.ts'
 import { collect } from '../collect/collect.ts'
 import type { RunState } from '../engine/state.ts'
 import { type Left, leftByRun } from '../evidence/diagnosis/left-by-run.ts'
@@ -69,12 +70,7 @@ export async function readLeft(
   { nodes, kube }: Pick<Connections, 'nodes' | 'kube'>,
   over: AbortSignal,
 ): Promise<LeftNow> {
-  const late = new Promise<null>((resolve) => over.addEventListener('abort', () => resolve(null)))
-  const orNull = <T>(reading: Promise<T>) =>
-    Promise.race([reading, late]).catch((error: unknown) => {
-      if (error instanceof MigrateError) return null
-      throw error
-    })
+  const orNull = <T>(reading: Promise<T>) => unlessAborted(over, reading, () => null).catch(nullIfFailed)
   const readNode = async (name: string) =>
     [
       name,

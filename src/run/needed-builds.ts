@@ -1,6 +1,7 @@
 /** A clone builds the nodes' program before a run changes anything. No task's time limit has room for that. */
+
 import { architectureOf, openBuilds } from '../access/program/builds.ts'
-import { MigrateError } from '../base/errors.ts'
+import { nullIfFailed } from '../base/errors.ts'
 import { isEarlierRelease } from '../engine/formats.ts'
 import type { Plan } from '../engine/model.ts'
 import type { Facts } from '../model/facts/facts.ts'
@@ -22,7 +23,5 @@ export async function buildForRollback(plan: Plan, facts: Facts, say: Say): Prom
 
 /** The nodes may have an earlier release's program. */
 export async function buildForTakeOver(facts: Facts, say: Say): Promise<void> {
-  await buildFor(facts, say).catch((error: unknown) => {
-    if (!(error instanceof MigrateError)) throw error
-  })
+  await buildFor(facts, say).catch(nullIfFailed)
 }

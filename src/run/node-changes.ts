@@ -1,7 +1,7 @@
 /** Notices nodes that come or go during a run. Waiting would neither bring one along nor back. */
 
 import type { KubeApi, KubeObject } from '../access/kube/api.ts'
-import { BlockedError, MigrateError } from '../base/errors.ts'
+import { BlockedError, nullIfFailed } from '../base/errors.ts'
 import { within } from '../base/within.ts'
 import { type Clock, type FactsReader, isBlocking, type Plan } from '../engine/model.ts'
 import type { RunState } from '../engine/state.ts'
@@ -27,12 +27,7 @@ const patienceMs = 3_000
 /** null: the API does not say. */
 async function listNodes({ kube, clock }: Cluster): Promise<KubeObject['metadata'][] | null> {
   const nodes = kube.list({ apiVersion: 'v1', kind: 'Node' }).then((all) => all.map(({ metadata }) => metadata))
-  try {
-    return await within(clock, patienceMs, nodes)
-  } catch (error) {
-    if (error instanceof MigrateError) return null
-    throw error
-  }
+  return await within(clock, patienceMs, nodes).catch(nullIfFailed)
 }
 
 /** Each task that runs asks every few seconds. Those that ask while the API is being asked share its answer. */

@@ -4,7 +4,7 @@ import type { Nodes } from '../access/ssh/node.ts'
 import { nodeLock } from '../access/ssh/node-lock.ts'
 import type { Connect } from '../access/tcp.ts'
 import { tryTcp } from '../access/tcp.ts'
-import { MigrateError } from '../base/errors.ts'
+import { nullIfFailed } from '../base/errors.ts'
 import { guardMsOf, networkGuards } from '../changes/guard/network-guards.ts'
 import { isInTrial, isMigrated } from '../cluster/cilium/standing.ts'
 import { type FactsSources, factsReader } from '../collect/reader.ts'
@@ -187,12 +187,10 @@ function withFreshSandboxes(probe: OutageProbe, look: World['look'], planned: Fa
       const isUnread = (name: string) => facts.nodes[name]?.sandboxes === planned.nodes[name]?.sandboxes
       const unread = isFirst ? Object.keys(facts.nodes).filter(isUnread) : []
       isFirst = false
-      try {
-        await probe.follow(runId, unread.length === 0 ? facts : await look(['sandboxes'], unread), moving)
-      } catch (error) {
-        // The pods move, even if that is not measured.
-        if (!(error instanceof MigrateError)) throw error
-      }
+      const follow = async () =>
+        probe.follow(runId, unread.length === 0 ? facts : await look(['sandboxes'], unread), moving)
+      // The pods move, even if that is not measured.
+      await follow().catch(nullIfFailed)
     },
   }
 }

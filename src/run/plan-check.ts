@@ -2,7 +2,7 @@ import { InputError, messageOf } from '../base/errors.ts'
 import { parseFacts } from '../collect/schema.ts'
 import { continued } from '../engine/earlier-releases/steps.ts'
 import { isEarlierRelease, isLaterRelease } from '../engine/formats.ts'
-import { differences, type Json } from '../engine/json.ts'
+import { differences, type Json, shortJson } from '../engine/json.ts'
 import type { Plan } from '../engine/model.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { plan as makePlan } from '../engine/planner.ts'
@@ -111,7 +111,7 @@ export function planAgain(
   }
   const places = different.length === 1 ? 'one place' : `${different.length} places`
   throw new InputError(
-    `${path} does not show what it would do. The saved plan differs in ${places} from the plan that migrate computes from the same facts. The first difference is ${first.path.replace('$', 'plan')}: ${short(first.before)} instead of ${short(first.now)}`,
+    `${path} does not show what it would do. The saved plan differs in ${places} from the plan that migrate computes from the same facts. The first difference is ${first.path.replace('$', 'plan')}: ${shortJson(first.before)} instead of ${shortJson(first.now)}`,
     { next: `Someone or something changed this file: find out who gave it to you. ${next}` },
   )
 }
@@ -141,8 +141,3 @@ export function continuedPlan({ plan, facts }: PlanFile, inventory: Inventory, o
 
 /** As a file holds it: without properties that are undefined. */
 const asJson = (plan: Plan) => JSON.parse(JSON.stringify(plan)) as Json
-
-function short(value: Json | undefined): string {
-  const text = value === undefined ? 'nothing' : JSON.stringify(value)
-  return text.length > 60 ? `${text.slice(0, 59)}…` : text
-}

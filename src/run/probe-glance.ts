@@ -1,6 +1,7 @@
 /** What the probes of a run see just now, for the screen. The run does not depend on it. */
+
 import type { Nodes } from '../access/ssh/node.ts'
-import { MigrateError } from '../base/errors.ts'
+import { nullIfFailed } from '../base/errors.ts'
 import { firstFew } from '../model/steps/finding.ts'
 import { latestAttempts } from '../traffic/probes/continuous.ts'
 
@@ -17,11 +18,7 @@ export function probeGlance(nodes: Nodes, runId: string, nowMs: () => number): P
   let asking = Promise.resolve()
   let isOver = false
 
-  const ofNode = (name: string) =>
-    latestAttempts(nodes.get(name), runId).catch((error: unknown) => {
-      if (error instanceof MigrateError) return null
-      throw error
-    })
+  const ofNode = (name: string) => latestAttempts(nodes.get(name), runId).catch(nullIfFailed)
 
   async function ask(): Promise<void> {
     const answers = await Promise.all(nodes.names.map(ofNode))

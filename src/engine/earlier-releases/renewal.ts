@@ -1,11 +1,13 @@
 /** A run can outlast an update of migrate. What it left running on nodes is renewed before anything relies on it. */
+
 import { messageOf } from '../../base/errors.ts'
 import { toolVersion } from '../../base/version.ts'
+import { allEnded } from '../all-ended.ts'
 import { isEarlierRelease } from '../formats.ts'
 import type { Target } from '../model.ts'
 import type { Session } from '../session.ts'
 import { notUndone } from '../state.ts'
-import { allEnded, endOnTrouble, note, runTask } from '../task.ts'
+import { endOnTrouble, note, runTask } from '../task.ts'
 import { undoerOf } from './steps.ts'
 
 const timeoutMs = 60_000

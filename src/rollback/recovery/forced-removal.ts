@@ -1,7 +1,8 @@
 import type { KindRef, KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { managersOf } from '../../access/kube/managed-by.ts'
-import { MigrateError } from '../../base/errors.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
+import { within } from '../../base/within.ts'
 import { deleteCertificates } from '../../changes/release/certgen-secrets.ts'
 import { deleteChartObject, installerOf } from '../../changes/release/installers.ts'
 import { deleteOwnKinds, isOwnKind, keptKinds, releaseGone, stopOperator } from '../../changes/release/uninstalled.ts'
@@ -68,18 +69,12 @@ const logsWithinMs = 10_000
 /** Copies the agents' logs from nodes that answer, and notes how they end. The logs are deleted with the agents. */
 async function keepLogs(world: World, silent: readonly string[], task: TaskContext): Promise<void> {
   const errors = new Map<string, string[]>()
-  const read = async (node: string) => {
-    try {
-      errors.set(node, await keepAgentLog(world, node))
-    } catch (error) {
-      if (!(error instanceof MigrateError)) throw error
-    }
-  }
-  const done = new AbortController()
-  const reads = Promise.all(world.nodes.names.filter((name) => !silent.includes(name)).map(read))
-  const timeUp = world.clock.sleep(logsWithinMs, AbortSignal.any([done.signal, task.signal])).catch(() => undefined)
-  await Promise.race([reads, timeUp])
-  done.abort()
+  const read = async (node: string) => errors.set(node, (await keepAgentLog(world, node).catch(nullIfFailed)) ?? [])
+  await within(
+    world.clock,
+    logsWithinMs,
+    Promise.all(world.nodes.names.filter((name) => !silent.includes(name)).map(read)),
+  )
   for (const [node, lines] of errors)
     if (lines.length > 0)
       await task.note(

@@ -1,7 +1,8 @@
 import { z } from 'zod'
-import { type KindRef, type KubeApi, objectPath } from '../../../access/kube/api.ts'
+import { type KubeApi, objectPath } from '../../../access/kube/api.ts'
 import { KubeError } from '../../../access/kube/errors.ts'
 import { list, objectName, timeMs } from '../../../access/kube/objects.ts'
+import { listOf } from '../../../access/kube/read.ts'
 import { FailedError } from '../../../base/errors.ts'
 import type { Remaining, StuckFacts, StuckNamespace, StuckPod } from './facts.ts'
 
@@ -10,16 +11,6 @@ const text = z
   .nullish()
   .transform((value) => value ?? '')
 const conditionsSchema = list(z.object({ type: z.string(), status: z.string(), reason: text, message: text }))
-
-async function listOf<S extends z.ZodType>(api: KubeApi, kind: KindRef, schema: S, namespace?: string) {
-  const objects = await api.list(kind, namespace === undefined ? {} : { namespace })
-  return objects.map((object): z.infer<S> => {
-    const parsed = schema.safeParse(object)
-    if (parsed.success) return parsed.data
-    const issue = parsed.error.issues[0]
-    throw new FailedError(`a ${kind.kind} has an unknown format: ${issue?.path.join('.')}: ${issue?.message}`)
-  })
-}
 
 /**
  * Reads the pods and namespaces that may be stuck. In a healthy cluster that is two requests. If the API does not
@@ -168,10 +159,7 @@ const apiServiceSchema = z.object({
 
 async function readSilentApis(api: KubeApi): Promise<StuckFacts['silentApis']> {
   const kind = { apiVersion: 'apiregistration.k8s.io/v1', kind: 'APIService' }
-  const services = await listOf(api, kind, apiServiceSchema).catch((error: unknown) => {
-    if (error instanceof KubeError && error.status === 404) return []
-    throw error
-  })
+  const services = await listOf(api, kind, apiServiceSchema)
   return services.flatMap(({ metadata: { name }, spec, status }) => {
     const available = status?.conditions.find(({ type }) => type === 'Available')
     if (!spec.service || available?.status === 'True') return []

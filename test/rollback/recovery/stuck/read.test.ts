@@ -106,7 +106,7 @@ test('objects with an unknown format, or with names that would change the path, 
     unread: [{ what: 'widgets of shop.example/v1', why: 'the answer has an unknown format' }],
   })
   const strange = new StuckApi([anObject('Pod', 'shop', 'x', {}, { spec: 3, status: {} })])
-  expect((await readStuck(strange.kube)).error).toMatch(/^a Pod has an unknown format: spec/)
+  expect((await readStuck(strange.kube)).error).toMatch(/^Pod shop\/x: spec: /)
 })
 
 test('an API that does not answer is a fact, not an error', async () => {
