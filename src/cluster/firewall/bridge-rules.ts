@@ -5,35 +5,28 @@ import { flannelBridge } from '../flannel/names.ts'
 import { bridgeChainsOf } from './firewall.ts'
 import { namesRange } from './idle-rules.ts'
 import { elementsOf } from './nft-rule.ts'
-import { type BaseChain, type Condition, type Field, reachedFrom, valuesOf } from './rules.ts'
-
-const matches = (pattern: string, name: string): boolean =>
-  pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : pattern === name
+import { type BaseChain, type Condition, type Field, hasName, reachedFrom, valuesOf } from './rules.ts'
 
 /** For each bridge that a rule asks for or rules out: whether flannel's passes that test. */
 const bridgeTests = (conditions: readonly Condition[]): { isMet: boolean; isNegated: boolean }[] =>
   valuesOf(conditions, 'assumed').flatMap((text) =>
     [...text.matchAll(/\b[io]br(?:idge)?name (!= )?(\{[^{}]*\}|"[^"]*")/g)].map(([, not, names = '']) => ({
-      isMet: elementsOf(names).some((name) => matches(name, flannelBridge)) === (not === undefined),
+      isMet: elementsOf(names).some((name) => hasName(name, flannelBridge)) === (not === undefined),
       isNegated: not !== undefined,
     })),
   )
 
 /** The ends of a frame that are pods, if it passes flannel's bridge at this hook. A routed packet enters or leaves there. */
 function podEndsAt({ hook }: BaseChain): Field[] {
-  const [sender, receiver]: [Field[], Field[]] = [
-    ['in', 'source'],
-    ['out', 'destination'],
-  ]
-  if (hook === 'forward') return [...sender, ...receiver]
-  return hook === 'prerouting' || hook === 'input' ? sender : receiver
+  if (hook === 'forward') return ['in', 'source', 'out', 'destination']
+  return hook === 'prerouting' || hook === 'input' ? ['in', 'source'] : ['out', 'destination']
 }
 
 /** A rule that drops counts unless its own words rule the pods out. A log or a mark counts if it names them. */
 export function bridgeRulesForPods(node: NodeFacts, podRanges: readonly string[]): string[] {
   const mayBePod = (value: string) =>
     value.startsWith('veth') ||
-    matches(value, 'veth') ||
+    hasName(value, 'veth') ||
     podRanges.some((range) => isInCidr(value, range) || isInCidr(range, value))
   const sparesPods = (base: BaseChain, conditions: readonly Condition[]) =>
     bridgeTests(conditions).some(({ isMet }) => !isMet) ||

@@ -1,9 +1,9 @@
 /** Whether what the nodes' firewalls close stays closed: docs/firewalls.md */
-import type { Finding, NodeCommand } from '../../engine/model.ts'
+import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine, withAccepted, withCommands } from '../../model/steps/finding.ts'
+import { type About, about, firstFew, orFine, withAccepted, withCommands } from '../../model/steps/finding.ts'
 import { ciliumPodRanges, installedPool } from '../cilium/kept-range.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { ciliumWith } from '../policies/enforcers.ts'
@@ -89,12 +89,17 @@ function advising(some: readonly NamedRule[], finding: Finding): Finding {
   )
 }
 
-/** One finding for each cause, however many nodes have it. */
-const byCause = <One extends { cause: Cause }>(all: readonly One[], find: (cause: Cause, some: One[]) => Finding) =>
-  [...Map.groupBy(all, ({ cause }) => cause)].map(([cause, some]) => find(cause, some))
+/** For rules that are accepted by their own names. None: no finding. */
+function ruleHarm(check: About, some: readonly NamedRule[], what: string, fix: string): Finding[] {
+  const [names, detail] = [
+    some.map(({ rule }) => ruleName(rule)),
+    `rules on ${nodesOf(some)} ${what}. Your rules: ${rulesOf(some)}`,
+  ]
+  return some.length === 0 ? [] : [advising(some, check.harms(names, detail, fix))]
+}
 
-const openingText = (cause: Cause, some: readonly Opening[]): string =>
-  `${firstFew(unique(some.map(({ what }) => what)))} would become reachable on ${nodesOf(some)}: ${causes[cause].why}. Your rules: ${rulesOf(some)}`
+const withoutCommands = ({ name }: NodeFacts, rules: readonly string[]): NamedRule[] =>
+  rules.map((rule) => ({ node: name, rule, commands: [] }))
 
 function openingFindings(
   openings: readonly Opening[],
@@ -107,31 +112,16 @@ function openingFindings(
   const { given = [], open = [] } = Object.groupBy(openings, ({ name }) =>
     isAccepted(name, accepted) ? 'given' : 'open',
   )
-  const harm = (cause: Cause, some: readonly Opening[]) =>
-    withAccepted(
-      kept.harms(
-        some.map(({ name }) => name),
-        openingText(cause, some),
-        wayToClose(cause),
-      ),
-      accepted,
-    )
-  return [...byCause(open, (cause, some) => advising(some, harm(cause, some))), ...byCause(given, harm)]
+  // One finding for each cause, however many nodes have it.
+  return [open, given].flatMap((all) =>
+    [...Map.groupBy(all, ({ cause }) => cause)].map(([cause, some]) => {
+      const names = some.map(({ name }) => name)
+      const detail = `${firstFew(unique(some.map(({ what }) => what)))} would become reachable on ${nodesOf(some)}: ${causes[cause].why}. Your rules: ${rulesOf(some)}`
+      const harm = withAccepted(kept.harms(names, detail, wayToClose(cause)), accepted)
+      return all === open ? advising(some, harm) : harm
+    }),
+  )
 }
-
-const closingFindings = (closing: readonly NamedRule[], podRanges: readonly string[]): Finding[] =>
-  closing.length === 0
-    ? []
-    : [
-        advising(
-          closing,
-          passing.harms(
-            closing.map(({ rule }) => ruleName(rule)),
-            `rules on ${nodesOf(closing)} would drop packets from or to pods that pass today: the pods get other interfaces, and Cilium translates Services earlier. Your rules: ${rulesOf(closing)}`,
-            `before these rules, accept the same packets by Cilium's interfaces, or by the pod range ${podRanges.join(' and ')}`,
-          ),
-        ),
-      ]
 
 const tunnelOf = ({ listeners }: Datapath): Listener | undefined => listeners.find(({ isTunnel }) => isTunnel)
 export const tunnelNew = about('tunnel-new', 'no new port leads to the pods')
@@ -146,19 +136,21 @@ function openSides(facts: Facts, node: NodeFacts, datapath: Datapath, port: List
 
 const isOpen = (...given: Parameters<typeof openSides>): boolean => openSides(...given).length > 0
 
-/** With WireGuard, the nodes' own packets arrive on another interface. */
-const closingTunnel = (facts: Facts, nodes: readonly NodeFacts[], datapath: Datapath, port: Listener): NodeCommand[] =>
-  nodes.flatMap((node) =>
+/** A tunnel that strangers would reach on these nodes. With WireGuard, the nodes' own packets arrive on another interface. */
+function tunnelOpens(facts: Facts, nodes: readonly NodeFacts[], datapath: Datapath, port: Listener): Finding {
+  const hasWireguard = usesWireguard(datapath.values)
+  const commands = nodes.flatMap((node) =>
     openSides(facts, node, datapath, port).flatMap((side) =>
-      howToClose(
-        node,
-        firewallOf(node),
-        side,
-        port,
-        usesWireguard(datapath.values) ? [] : clusterAt(facts, node, side),
-      ),
+      howToClose(node, firewallOf(node), side, port, hasWireguard ? [] : clusterAt(facts, node, side)),
     ),
   )
+  const harm = tunnelNew.harms(
+    [openingName(facts, { ...port, address: null })],
+    `${port.what} listens at ${port.port}/udp on ${firstFew(nodes.map(({ name }) => name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
+    `on each of these nodes, now and at every boot: close ${port.port}/udp ${hasWireguard ? 'on every interface but cilium_wg0' : 'to all but the nodes'}`,
+  )
+  return withCommands(harm, commands)
+}
 
 /** The nodes whose firewall keeps strangers from flannel's tunnel. */
 export function nodesClosingFlannelPort(facts: Facts): string[] {
@@ -193,17 +185,7 @@ export function flannelPortClosed(
   const opened = Object.values(facts.nodes).filter(
     (node) => counts(node) && isOpen(facts, node, to, next) && !(former && isOpen(facts, node, from, former)),
   )
-  if (opened.length === 0) return []
-  return [
-    withCommands(
-      tunnelNew.harms(
-        [openingName(facts, { ...next, address: null })],
-        `flannel's tunnel listens at ${next.port}/udp on ${firstFew(opened.map(({ name }) => name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
-        `on each of these nodes, now and at every boot: close ${next.port}/udp to all but the nodes`,
-      ),
-      closingTunnel(facts, opened, to, next),
-    ),
-  ]
+  return opened.length === 0 ? [] : [tunnelOpens(facts, opened, to, next)]
 }
 
 /**
@@ -215,42 +197,22 @@ export function rulesOutliveCilium(facts: Facts, before?: Facts): Finding[] {
   const lostOn = (node?: NodeFacts) => (node ? rulesForCilium(firewallOf(node), installedPool(facts), podRanges) : [])
   const lost = Object.values(facts.nodes).flatMap((node) => {
     const known = lostOn(before?.nodes[node.name])
-    return lostOn(node).flatMap((rule) => (known.includes(rule) ? [] : { node: node.name, rule }))
+    return withoutCommands(
+      node,
+      lostOn(node).filter((rule) => !known.includes(rule)),
+    )
   })
-  if (lost.length === 0) return []
-  return [
-    kept.harms(
-      lost.map(({ rule }) => ruleName(rule)),
-      `rules on ${nodesOf(lost)} will stop working: flannel's pods have other interfaces or addresses. Your rules: ${rulesOf(lost)}`,
-      `if you need these rules, add the same rules for flannel's pod range ${podRanges.join(' or ')}`,
-    ),
-  ]
+  const fix = `if you need these rules, add the same rules for flannel's pod range ${podRanges.join(' or ')}`
+  return ruleHarm(kept, lost, "will stop working: flannel's pods have other interfaces or addresses", fix)
 }
 
 /** WireGuard and host-gw had no port that takes a stranger's packets for pods. */
-function firstTunnel({ facts, from, to }: Transition, nodes: readonly { node: NodeFacts }[]): Finding[] {
+function firstTunnel({ facts, from, to }: Transition, nodes: readonly NodeFacts[]): Finding[] {
   const next = tunnelOf(to)
   if (tunnelOf(from) !== undefined || next === undefined) return []
-  const open = nodes.filter(({ node }) => isOpen(facts, node, to, next))
+  const open = nodes.filter((node) => isOpen(facts, node, to, next))
   if (open.length === 0) return [tunnelNew.fine(`the nodes' firewalls close ${next.port}/udp to strangers`)]
-  const rule = usesWireguard(to.values)
-    ? `close ${next.port}/udp on every interface but cilium_wg0`
-    : `close ${next.port}/udp to all but the nodes`
-  return [
-    withCommands(
-      tunnelNew.harms(
-        [openingName(facts, { ...next, address: null })],
-        `Cilium's tunnel listens at ${next.port}/udp on ${firstFew(open.map(({ node }) => node.name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
-        `on each of these nodes, now and at every boot: ${rule}`,
-      ),
-      closingTunnel(
-        facts,
-        open.map(({ node }) => node),
-        to,
-        next,
-      ),
-    ),
-  ]
+  return [tunnelOpens(facts, open, to, next)]
 }
 
 /** For a Cilium that gets a tunnel. A move tries the port itself, and WireGuard brings the packets in on another interface. */
@@ -262,26 +224,16 @@ function tunnelPasses(
   if (!from.isCilium || next === undefined || tunnelOf(from)?.port === next.port || usesWireguard(to.values)) return []
   const closing = nodes.flatMap(({ node, firewall }) => {
     const refusals = otherNodesRefused(facts, node, firewall, next)
-    const commands = howToOpen(
-      node,
-      nodeAddresses(facts),
-      [next],
-      () => refusals,
-      clusterDevice(facts, node.name)?.name,
-    )
+    const device = clusterDevice(facts, node.name)?.name
+    const commands = howToOpen(node, nodeAddresses(facts), [next], () => refusals, device)
     return refusals.map(({ rule }) => ({ node: node.name, rule: rule.text, commands }))
   })
-  if (closing.length === 0) return []
-  return [
-    advising(
-      closing,
-      passing.harms(
-        closing.map(({ rule }) => ruleName(rule)),
-        `rules on ${nodesOf(closing)} close Cilium's tunnel at ${next.port}/udp to other nodes, so pods on different nodes would lose each other. Your rules: ${rulesOf(closing)}`,
-        `allow ${next.port}/udp from the other nodes, on every node and in every firewall between them`,
-      ),
-    ),
-  ]
+  return ruleHarm(
+    passing,
+    closing,
+    `close Cilium's tunnel at ${next.port}/udp to other nodes, so pods on different nodes would lose each other`,
+    `allow ${next.port}/udp from the other nodes, on every node and in every firewall between them`,
+  )
 }
 
 function transitionOf(facts: Facts, { cilium }: Inventory, before: Values | 'flannel', after: Values): Transition {
@@ -337,46 +289,33 @@ export function firewallKept(
   )
   const named = new Set(openings.map(({ rule }) => rule))
   const ofBridges = (node: NodeFacts) =>
-    before === 'flannel'
-      ? bridgeRulesForPods(node, transition.from.podRanges).map((rule) => ({
-          node: node.name,
-          rule,
-          cause: 'bridge' as const,
-          commands: [],
-        }))
-      : []
+    withoutCommands(node, before === 'flannel' ? bridgeRulesForPods(node, transition.from.podRanges) : []).map(
+      (one) => ({ ...one, cause: 'bridge' as const }),
+    )
   const idle = nodes
     .flatMap(({ node, firewall }) => [...idleRules(transition, node, firewall), ...ofBridges(node)])
     .filter(({ rule }) => !named.has(rule))
   const unjudged = nodes.flatMap(({ node, firewall }) =>
-    [...firewall.unread.map((table) => `nft list table ${table}`), ...unjudgedRules(firewall)].map((rule) => ({
-      node: node.name,
-      rule,
-    })),
+    withoutCommands(node, [...firewall.unread.map((table) => `nft list table ${table}`), ...unjudgedRules(firewall)]),
   )
   const found = [
     ...openingFindings(openings, inventory.accept, ranges),
-    ...closingFindings(closing, ranges),
-    ...tunnelPasses(transition, nodes),
-    ...byCause(idle, (cause, some) =>
-      advising(
-        some,
-        kept.harms(
-          some.map(({ rule }) => ruleName(rule)),
-          `rules on ${nodesOf(some)} will stop working: ${causes[cause].why}. Your rules: ${rulesOf(some)}`,
-          `if you need these rules, ${causes[cause].keep}`,
-        ),
-      ),
+    ...ruleHarm(
+      passing,
+      closing,
+      'would drop packets from or to pods that pass today: the pods get other interfaces, and Cilium translates Services earlier',
+      `before these rules, accept the same packets by Cilium's interfaces, or by the pod range ${ranges.join(' and ')}`,
     ),
-    ...(unjudged.length === 0
-      ? []
-      : [
-          kept.harms(
-            unjudged.map(({ rule }) => ruleName(rule)),
-            `migrate can't tell whether these rules on ${nodesOf(unjudged)} will still work under Cilium: ${rulesOf(unjudged)}`,
-            'compare them with docs/firewalls.md#rules-that-stop-working, and replace those that stop working',
-          ),
-        ]),
+    ...tunnelPasses(transition, nodes),
+    ...[...Map.groupBy(idle, ({ cause }) => causes[cause])].flatMap(([{ why, keep }, some]) =>
+      ruleHarm(kept, some, `will stop working: ${why}`, `if you need these rules, ${keep}`),
+    ),
+    ...ruleHarm(
+      kept,
+      unjudged,
+      "are not understood, so migrate can't tell whether they will still work under Cilium",
+      'compare them with docs/firewalls.md#rules-that-stop-working, and replace those that stop working',
+    ),
   ]
-  return [...orFine(found, kept, 'no firewall rule was found to stop working'), ...firstTunnel(transition, nodes)]
+  return [...orFine(found, kept, 'no firewall rule was found to stop working'), ...firstTunnel(transition, judged)]
 }

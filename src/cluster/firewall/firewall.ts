@@ -16,6 +16,7 @@ import {
   type Reached,
   type Rule,
   reachedFrom,
+  valuesOf,
 } from './rules.ts'
 
 export interface Firewall {
@@ -110,21 +111,30 @@ export function firewallOf(node: NodeFacts): Firewall {
 
 export const closesAnything = ({ chains }: Firewall): boolean => chains.some(({ closers }) => closers.length > 0)
 
+export interface Refusal {
+  base: BaseChain
+  rule: Rule
+}
+
 /** The rule in each chain that stops this connection. */
-const droppersOf = ({ chains }: Firewall, passage: Passage, datapath: Datapath, choice: Choice): Rule[] =>
+export const refusalsOf = (
+  { chains }: Firewall,
+  { seenBy }: Pick<Passage, 'seenBy'>,
+  datapath: Datapath,
+  choice: Choice,
+): Refusal[] =>
   chains.flatMap((base) => {
-    const packet = base.closers.length === 0 ? null : passage.seenBy(base, datapath, choice)
-    return (packet && dropperOf(base, packet)) ?? []
+    const packet = base.closers.length === 0 ? null : seenBy(base, datapath, choice)
+    const rule = packet && dropperOf(base, packet)
+    return rule ? { base, rule } : []
   })
 
 export const isClosed = (firewall: Firewall, passage: Passage, datapath: Datapath, choice: Choice): boolean =>
-  droppersOf(firewall, passage, datapath, choice).length > 0
+  refusalsOf(firewall, passage, datapath, choice).length > 0
 
 /** The packets of a passage that meet a rule's conditions: the usual ones, or else some that the rule itself names. */
 function choicesFor({ conditions }: Reached, { free }: Passage, packet: Packet): Choice[] {
-  const assumed = conditions.flatMap(({ field, values, isNegated }) =>
-    field === 'assumed' && !isNegated ? values : [],
-  )
+  const assumed = valuesOf(conditions, 'assumed')
   let choices: Choice[] = [{ assumed }]
   const fixed = conditions.filter(({ field }) => !(field in free))
   if (!meetsAll({ ...packet, assumed }, fixed)) return []
@@ -139,9 +149,7 @@ function choicesFor({ conditions }: Reached, { free }: Passage, packet: Packet):
   return choices
 }
 
-export interface Closure {
-  rule: Rule
-  base: BaseChain
+export interface Closure extends Refusal {
   /** A packet that the rule stops. */
   choice: Choice
 }

@@ -2,8 +2,9 @@
 import type { NodeCommand } from '../../engine/model.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { chainCommands, fromSources, isNft, onLink, toPort, verdictIn } from './chain-commands.ts'
+import type { Refusal } from './firewall.ts'
 import { openingCommands, trustingCommands } from './managers.ts'
-import type { OwnPort, Refusal } from './own-node.ts'
+import type { OwnPort } from './own-node.ts'
 import type { BaseChain } from './rules.ts'
 
 export const wireguardLink = 'cilium_wg0'

@@ -61,16 +61,9 @@ function actionOf(verdict: string): Action {
 
 function conditionsOf(name: string, values: readonly string[], isNegated = false): Condition[] {
   const [field = 'assumed', ...implied] = selectors.get(name) ?? []
-  if (name === 'meta protocol')
-    return [
-      is(
-        field,
-        values.map((one) => families[one] ?? one),
-        isNegated,
-      ),
-    ]
+  const named = name === 'meta protocol' ? values.map((one) => families[one] ?? one) : values
   const hasInterval = name.endsWith('addr') && values.some((one) => one.includes('-'))
-  return [...implied, hasInterval ? is('assumed', [`${name} ${values}`], isNegated) : is(field, values, isNegated)]
+  return [...implied, hasInterval ? is('assumed', [`${name} ${values}`], isNegated) : is(field, named, isNegated)]
 }
 
 function portsBy(operator: string, limit: number): string {

@@ -5,9 +5,9 @@ import { flannelBridge } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { workloadTitle } from '../pods/workload.ts'
 import { ciliumDatapath, type Datapath, flannelDatapath, type Listener } from './datapath.ts'
-import type { Firewall } from './firewall.ts'
-import { toListener, withPods } from './passages.ts'
-import { type BaseChain, dropperOf, type Rule, valuesOf } from './rules.ts'
+import { type Firewall, type Refusal, refusalsOf } from './firewall.ts'
+import { type Choice, type Passage, toListener, withPods } from './passages.ts'
+import { valuesOf } from './rules.ts'
 import { addressesIn, type Side, sidesOf } from './sides.ts'
 
 export interface OwnPort {
@@ -68,11 +68,6 @@ export function ownPorts(facts: Facts, { name, network }: NodeFacts): OwnPort[] 
   return [...same.values()].flatMap((some) => some.slice(0, 1)).filter((one) => !isNodePort(one))
 }
 
-export interface Refusal {
-  base: BaseChain
-  rule: Rule
-}
-
 export interface OwnNodeRules {
   /** The rule in each chain that will stop a pod of Cilium. */
   refusals(port: OwnPort): Refusal[]
@@ -84,7 +79,7 @@ export interface OwnNodeRules {
 export function ownNodeRules(
   facts: Facts,
   node: NodeFacts,
-  { chains }: Firewall,
+  firewall: Firewall,
   { range, ranges }: { range: string; ranges: readonly string[] },
 ): OwnNodeRules {
   const isIpv6 = range.includes(':')
@@ -96,7 +91,7 @@ export function ownNodeRules(
   const [today, cilium] = [flannelDatapath(facts), ciliumDatapath({}, ranges)]
   const { first, last } = nodePortsOf(facts)
   // A rule that accepts so many packets a second lets a pod in.
-  const assumed = chains
+  const assumed = firewall.chains
     .flatMap(({ reached }) => reached.filter(({ rule }) => rule.action.kind === 'accept'))
     .flatMap(({ conditions }) => valuesOf(conditions, 'assumed'))
     .filter((text) => /^(--limit|limit rate \d)/.test(text))
@@ -106,18 +101,13 @@ export function ownNodeRules(
     const strangers = { usual: [], within: () => [] }
     const side: Side = { link: '', address, family: isIpv6 ? 'ipv6' : 'ipv4', strangers }
     const passage = withPods(side, ['pods', 'nodes'], today, flannelBridge)
-    const choice = {
-      source,
-      assumed,
-      protocol: protocol === 'icmp' && isIpv6 ? 'ipv6-icmp' : protocol,
-      port: `${port}`,
-    }
-    return chains.flatMap((base) => {
-      const packet = base.closers.length > 0 && passage.seenBy(base, datapath, choice)
+    const seenBy: Passage['seenBy'] = (...given) => {
+      const packet = passage.seenBy(...given)
       // kube-router leaves the range of NodePorts to the owner's rules.
-      const rule = packet ? dropperOf(base, port >= first && port <= last ? { ...packet, traits: [] } : packet) : null
-      return rule === null ? [] : { base, rule }
-    })
+      return packet && port >= first && port <= last ? { ...packet, traits: [] } : packet
+    }
+    const named = protocol === 'icmp' && isIpv6 ? 'ipv6-icmp' : protocol
+    return refusalsOf(firewall, { seenBy }, datapath, { source, assumed, protocol: named, port: `${port}` })
   }
   return {
     refusals: (port) => refusalsWith(cilium, port),
@@ -125,34 +115,35 @@ export function ownNodeRules(
   }
 }
 
-/** The same for the pods of other nodes. Today they arrive with their node's address, and with native routing with their own. */
-export function otherNodeRules(facts: Facts, node: NodeFacts, { chains }: Firewall, range: string): OwnNodeRules {
+/**
+ * Finds the rules that will keep another machine from a port at one address of a node.
+ * @param link on which its packets arrive, if not on that of the address
+ */
+export function refusalsAt(facts: Facts, node: NodeFacts, firewall: Firewall, address: string, link?: string) {
+  const side = sidesOf(facts, node, [address]).find((one) => one.address === address)
+  const cilium = ciliumDatapath({}, [])
+  return ({ protocol, ...port }: OwnPort & Pick<Listener, 'isTunnel'>, choice: Choice): Refusal[] => {
+    if (side === undefined || (port.address ?? address) !== address || (protocol !== 'tcp' && protocol !== 'udp'))
+      return []
+    return refusalsOf(firewall, toListener({ ...side, link: link ?? side.link }, { ...port, protocol }), cilium, choice)
+  }
+}
+
+/** As `ownNodeRules`, for the pods of other nodes. Today they arrive with their node's address, and with native routing with their own. */
+export function otherNodeRules(facts: Facts, node: NodeFacts, firewall: Firewall, range: string): OwnNodeRules {
   const isIpv6 = range.includes(':')
   const nodes = facts.kube.nodes.map((one) => ({
     name: one.name,
     address: isIpv6 ? one.internalIp6 : one.internalIp,
     pods: isIpv6 ? one.podCidr6 : one.podCidr,
   }))
-  const own = nodes.find(({ name }) => name === node.name)
-  const side = sidesOf(facts, node, [range]).find(({ address }) => address === own?.address)
+  const refusals = refusalsAt(facts, node, firewall, nodes.find(({ name }) => name === node.name)?.address ?? '')
   const clients = nodes.flatMap(({ name, address, pods }) =>
     name !== node.name && address ? { address, pod: addressesIn(pods && isInCidr(pods, range) ? pods : range)[0] } : [],
   )
-  const cilium = ciliumDatapath({}, [range])
-
-  function refusalsOf(source: string, { protocol, port, address }: OwnPort): Refusal[] {
-    if (side === undefined || (address ?? side.address) !== side.address) return []
-    if (protocol !== 'tcp' && protocol !== 'udp') return []
-    const passage = toListener(side, { protocol, port })
-    return chains.flatMap((base) => {
-      const packet = base.closers.length > 0 && passage.seenBy(base, cilium, { source })
-      const rule = packet ? dropperOf(base, packet) : null
-      return rule === null ? [] : { base, rule }
-    })
-  }
-  const admitted = (port: OwnPort) => clients.filter(({ address }) => refusalsOf(address, port).length === 0)
+  const admitted = (port: OwnPort) => clients.filter(({ address }) => refusals(port, { source: address }).length === 0)
   return {
-    refusals: (port) => admitted(port).flatMap(({ pod = '' }) => refusalsOf(pod, port)),
+    refusals: (port) => admitted(port).flatMap(({ pod = '' }) => refusals(port, { source: pod })),
     isOpenToday: (port) => admitted(port).length > 0,
   }
 }
@@ -168,25 +159,17 @@ export const nodeAddresses = ({ kube }: Facts): string[] => kube.nodes.map(({ in
 export function otherNodesRefused(
   facts: Facts,
   node: NodeFacts,
-  { chains }: Firewall,
+  firewall: Firewall,
   port: Omit<Listener, 'what'>,
   link?: string,
 ): Refusal[] {
   const own = facts.kube.nodes.find(({ name }) => name === node.name)?.internalIp ?? ''
-  const side = sidesOf(facts, node, [own]).find(({ address }) => address === own)
-  if (side === undefined) return []
-  const [passage, cilium] = [toListener({ ...side, link: link ?? side.link }, port), ciliumDatapath({}, [])]
+  const refusals = refusalsAt(facts, node, firewall, own, link)
   const sources = nodeAddresses(facts).filter((source) => source !== own)
-  const assumed = (link === undefined ? [] : chains.flatMap(({ reached }) => reached)).flatMap(({ rule }) =>
+  const assumed = (link === undefined ? [] : firewall.chains.flatMap(({ reached }) => reached)).flatMap(({ rule }) =>
     rule.conditions.flatMap(({ field, values, isNegated }) =>
       field === 'assumed' && isNegated === (rule.action.kind === 'drop') ? values : [],
     ),
   )
-  return chains.flatMap((base) =>
-    sources.flatMap((source) => {
-      const packet = base.closers.length > 0 && passage.seenBy(base, cilium, { source, assumed })
-      const rule = packet ? dropperOf(base, packet) : null
-      return rule === null ? [] : { base, rule }
-    }),
-  )
+  return sources.flatMap((source) => refusals(port, { source, assumed }))
 }

@@ -84,6 +84,9 @@ export function portRange(text: string): [first: number, last: number] {
   return [first, last]
 }
 
+export const hasName = (pattern: string, name: string): boolean =>
+  pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern
+
 function fits(field: Field, actual: string, value: string): boolean {
   switch (field) {
     case 'source':
@@ -96,7 +99,7 @@ function fits(field: Field, actual: string, value: string): boolean {
       return Number(actual) >= first && Number(actual) <= last
     }
     default:
-      return value.endsWith('*') ? actual.startsWith(value.slice(0, -1)) : actual === value
+      return hasName(value, actual)
   }
 }
 

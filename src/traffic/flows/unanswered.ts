@@ -1,12 +1,8 @@
 /** Whose fault it is when Cilium passes a pod's connection on, and no server accepts it. Pure. */
 import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
-import { ciliumDatapath } from '../../cluster/firewall/datapath.ts'
 import { type Firewall, firewallOf } from '../../cluster/firewall/firewall.ts'
 import { howToOpen } from '../../cluster/firewall/how-to-open.ts'
-import { type OwnNodeRules, type OwnPort, ownNodeRules, type Refusal } from '../../cluster/firewall/own-node.ts'
-import { toListener } from '../../cluster/firewall/passages.ts'
-import { dropperOf } from '../../cluster/firewall/rules.ts'
-import { sidesOf } from '../../cluster/firewall/sides.ts'
+import { type OwnNodeRules, type OwnPort, ownNodeRules, refusalsAt } from '../../cluster/firewall/own-node.ts'
 import { clusterDevice } from '../../cluster/host/cluster-device.ts'
 import { mostListeners } from '../../cluster/host/network.ts'
 import { commandsText } from '../../engine/model.ts'
@@ -47,16 +43,7 @@ const byName = (nodes: readonly NodeFacts[]): Map<string, Server> =>
 
 /** @param source the address of the client's node: it masquerades its pods, with flannel as with Cilium's iptables rules */
 function otherNodeRules(facts: Facts, { node, firewall }: Server, source: string): OwnNodeRules {
-  function refusals({ address, protocol, port }: OwnPort): Refusal[] {
-    const side = sidesOf(facts, node, [source]).find((one) => one.address === address)
-    if (side === undefined) return []
-    const passage = toListener(side, { protocol: protocol === 'udp' ? 'udp' : 'tcp', port })
-    return firewall.chains.flatMap((base) => {
-      const packet = passage.seenBy(base, ciliumDatapath({}, []), { source })
-      const rule = packet && dropperOf(base, packet)
-      return rule ? { base, rule } : []
-    })
-  }
+  const refusals = (port: OwnPort) => refusalsAt(facts, node, firewall, port.address ?? '')(port, { source })
   return { refusals, isOpenToday: (port) => refusals(port).length === 0 }
 }
 
