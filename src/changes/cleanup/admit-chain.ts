@@ -1,7 +1,6 @@
 import { isIPv4 } from 'node:net'
 import { flannelBridge, flannelVxlan } from '../../cluster/flannel/names.ts'
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
-import { chainsOf, tablesOf } from '../../cluster/netfilter/ruleset.ts'
 
 /**
  * migrate's own chain, which gives packets from some addresses kube-router's mark. kube-router then lets them in, whatever the policies
@@ -10,10 +9,7 @@ import { chainsOf, tablesOf } from '../../cluster/netfilter/ruleset.ts'
 const chain = 'CNI-MIGRATE-ADMIT'
 const table = 'mangle'
 
-export const admitChainRules: RuleFinder = (ruleset) =>
-  tablesOf(ruleset)
-    .filter((one) => one.name === table && chainsOf(one).some(({ name }) => name === chain))
-    .map(() => ({ table, chains: [chain], rules: [] }))
+export const admitChainRules: RuleFinder = () => [{ table, chains: [chain], rules: [] }]
 
 /**
  * Input for `iptables-restore --noflush` that lets these addresses reach every pod through flannel's tunnel. The chain must not exist.

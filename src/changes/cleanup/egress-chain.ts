@@ -1,5 +1,5 @@
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
-import { chainsOf, type Ruleset, rulesOf, tablesOf, wordsOf } from '../../cluster/netfilter/ruleset.ts'
+import { type Ruleset, rulesOf, tablesOf, wordsOf } from '../../cluster/netfilter/ruleset.ts'
 
 /**
  * migrate's own chain, which drops new connections from some addresses to a pod range. It is in the table mangle, where it does not
@@ -10,35 +10,25 @@ const table = 'mangle'
 
 const jump = (podCidr: string) => `FORWARD -d ${podCidr} -m conntrack --ctstate NEW -j ${chain}`
 
-const own = (ruleset: Ruleset) =>
-  tablesOf(ruleset)
-    .filter(({ name }) => name === table)
-    .map((one) => ({
-      exists: chainsOf(one).some(({ name }) => name === chain),
-      rules: rulesOf(one).filter((rule) => rule.chain === chain),
-      jumps: rulesOf(one).filter((rule) => wordsOf(rule).at(-1) === chain),
-    }))
+const rulesIn = (ruleset: Ruleset) => tablesOf(ruleset).flatMap((one) => (one.name === table ? rulesOf(one) : []))
+const hasJump = (ruleset: Ruleset): boolean => rulesIn(ruleset).some((rule) => wordsOf(rule).at(-1) === chain)
 
-export const egressChainRules: RuleFinder = (ruleset) =>
-  own(ruleset)
-    .filter(({ exists }) => exists)
-    .map(() => ({ table, chains: [chain], rules: [] }))
+export const egressChainRules: RuleFinder = () => [{ table, chains: [chain], rules: [] }]
 
 /** The addresses whose new connections are dropped. */
 export const closedSources = (ruleset: Ruleset): string[] =>
-  own(ruleset).flatMap(({ rules, jumps }) =>
-    jumps.length === 0 ? [] : rules.map((rule) => (wordsOf(rule)[1] ?? '').replace(/\/32$/, '')),
-  )
+  (hasJump(ruleset) ? rulesIn(ruleset) : [])
+    .filter((rule) => rule.chain === chain)
+    .map((rule) => (wordsOf(rule)[1] ?? '').replace(/\/32$/, ''))
 
 const rulesFor = (sources: readonly string[]) => sources.map((source) => `-A ${chain} -s ${source}/32 -j DROP`)
 
 /** Input for `iptables-restore --noflush` that drops new connections from these addresses. Open connections continue. */
 export function closingInput(ruleset: Ruleset, sources: readonly string[], podCidr: string): string {
-  const hasJump = own(ruleset).some(({ jumps }) => jumps.length > 0)
   return [
     `*${table}`,
     `:${chain} - [0:0]`,
-    ...(hasJump ? [] : [`-I ${jump(podCidr).replace(' ', ' 1 ')}`]),
+    ...(hasJump(ruleset) ? [] : [`-I ${jump(podCidr).replace(' ', ' 1 ')}`]),
     ...rulesFor(sources),
     'COMMIT',
     '',

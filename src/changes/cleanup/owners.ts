@@ -11,6 +11,7 @@ import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
 import {
   chainNames,
   commentOf,
+  optionOf,
   parse,
   type Rule,
   rulesOf,
@@ -34,6 +35,7 @@ export interface Owner {
   dependsOnPods?: true
 }
 
+const anyNetwork = [flannelNetwork, ...ciliumNetworks]
 const noSet = (): boolean => false
 
 export const owners: Readonly<Record<OwnerName, Owner>> = {
@@ -42,7 +44,7 @@ export const owners: Readonly<Record<OwnerName, Owner>> = {
   // In iptables mode it has no sets.
   'kube-proxy': { finders: () => [kubeProxyRules], ownsSet: noSet },
   cilium: { finders: () => [ciliumRules], ownsSet: isCiliumSet },
-  portmap: { finders: () => [staleHostPortRules(() => true, [flannelNetwork, ...ciliumNetworks])], ownsSet: noSet },
+  portmap: { finders: () => [staleHostPortRules(() => true, anyNetwork)], ownsSet: noSet },
   'cni-migrate': { finders: () => [egressChainRules], ownsSet: noSet },
   flannel: {
     finders: (node) => [
@@ -67,7 +69,7 @@ export function goneHostPorts(before: NodeFacts): Owner {
   return {
     finders(node) {
       const isGone = goneSandboxes(node)
-      return [staleHostPortRules(isGone && ((id) => known.has(id) && isGone(id)), [flannelNetwork, ...ciliumNetworks])]
+      return [staleHostPortRules(isGone && ((id) => known.has(id) && isGone(id)), anyNetwork)]
     },
     ownsSet: noSet,
     dependsOnPods: true,
@@ -159,8 +161,8 @@ export function hostPortsOf(node: NodeFacts): HostPort[] {
         const sandbox = podOf(rule)?.sandbox
         // Two pods of a node can have one port on different addresses.
         const own = rulesOf(table).filter(({ chain }) => chain === targetOf(rule))
-        const addresses = [...new Set(own.map((one) => optionOf(one, '-d')))].sort().join()
-        const [protocol, ports] = [optionOf(rule, '-p'), optionOf(rule, '--dports')]
+        const addresses = [...new Set(own.map((one) => optionOf(one, '-d') ?? ''))].sort().join()
+        const [protocol, ports] = [optionOf(rule, '-p'), optionOf(rule, '--dports') ?? '']
         return sandbox === undefined ? [] : [{ sandbox, protocol, ports, key: `${protocol} ${addresses} ${ports}` }]
       }),
     )
@@ -172,22 +174,10 @@ export function hostPortsOf(node: NodeFacts): HostPort[] {
   })
 }
 
-function optionOf(rule: Rule, option: string): string {
-  const words = wordsOf(rule)
-  return words.includes(option) ? (words[words.indexOf(option) + 1] ?? '') : ''
-}
-
 /** The host ports of these sandboxes. portmap's shared chains stay: it may be adding a rule to them. */
-export const hostPortsOfSandboxes = (ids: ReadonlySet<string>): Owner => ({
-  finders: () => [
-    (ruleset) =>
-      staleHostPortRules(
-        (id) => ids.has(id),
-        [flannelNetwork, ...ciliumNetworks],
-      )(ruleset).map((own) => ({
-        ...own,
-        chains: own.chains.filter((name) => hostPortChain.test(name)),
-      })),
-  ],
-  ownsSet: noSet,
-})
+export function hostPortsOfSandboxes(ids: ReadonlySet<string>): Owner {
+  const stale = staleHostPortRules((id) => ids.has(id), anyNetwork)
+  const find: RuleFinder = (ruleset) =>
+    stale(ruleset).map((own) => ({ ...own, chains: own.chains.filter((name) => hostPortChain.test(name)) }))
+  return { finders: () => [find], ownsSet: noSet }
+}

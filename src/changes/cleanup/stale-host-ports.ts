@@ -1,17 +1,14 @@
 import { flannelNetwork } from '../../cluster/flannel/names.ts'
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
-import { type Rule as IptablesRule, parse, wordsOf } from '../../cluster/netfilter/ruleset.ts'
+import { type Rule as IptablesRule, optionOf, parse } from '../../cluster/netfilter/ruleset.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { staleHostPortRules } from './owners.ts'
 
 /** Names of CNI networks that use portmap: flannel's, and those in Cilium's configurations. */
 const networks = [flannelNetwork, 'portmap', 'cilium']
 
-const portsOf = (rule: IptablesRule): number[] => {
-  const words = wordsOf(rule)
-  const at = words.findIndex((word) => word === '--dports' || word === '--dport')
-  return at < 0 ? [] : (words[at + 1] ?? '').split(',').map(Number).filter(Number.isInteger)
-}
+const portsOf = (rule: IptablesRule): number[] =>
+  (optionOf(rule, '--dports') ?? optionOf(rule, '--dport'))?.split(',').map(Number).filter(Number.isInteger) ?? []
 
 /**
  * Host port rules of deleted pods, and their ports. null: it is not known which pods exist. Rules and pods are not read at

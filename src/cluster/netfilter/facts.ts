@@ -76,12 +76,7 @@ function iptablesOf(sections: Sections): Pick<NetfilterFacts, 'rulesets' | 'ipse
     rejected += rejectedPackets(ruleset)
     return textOf(ruleset)
   }
-  const rulesets = {
-    'ip-nft': one('ip-nft'),
-    'ip-legacy': one('ip-legacy'),
-    'ip6-nft': one('ip6-nft'),
-    'ip6-legacy': one('ip6-legacy'),
-  }
+  const rulesets = Object.fromEntries(rulesetNames.map((name) => [name, one(name)])) as NetfilterFacts['rulesets']
   return { rulesets, ipsets: sections.get('netfilter.ipsets') ? sections.text('netfilter.ipsets') : '', rejected }
 }
 

@@ -9,7 +9,7 @@ import { chainsOf, type Rule, type Ruleset, rulesOf, type Table, tablesOf, targe
 /** What belongs to one program in one table. */
 export interface OwnRules {
   readonly table: string
-  /** Chains with everything in them. Jumps to them are removed with them, and need not be listed. */
+  /** Chains with everything in them. Jumps to them go with them, and a chain that the table lacks is skipped. */
   readonly chains: readonly string[]
   /** Single rules in chains that belong to others. */
   readonly rules: readonly Rule[]
@@ -94,22 +94,14 @@ export function removalScript(removal: Removal): string {
     .join('')
 }
 
-function withoutIn(table: Table, { chains, rules }: TableRemoval): Table {
-  const gone = new Set(chains)
-  const left = new Map<string, number>()
-  for (const rule of rules) left.set(rule, (left.get(rule) ?? 0) + 1)
-  return {
-    ...table,
-    lines: table.lines.filter((line) => {
-      if (line.kind === 'remark') return true
-      if (line.kind === 'chain') return !gone.has(line.name)
-      if (gone.has(line.chain)) return false
-      const count = left.get(line.text) ?? 0
-      // As `iptables -D` does, remove the first rules that match.
-      if (count > 0) left.set(line.text, count - 1)
-      return count === 0
-    }),
-  }
+function withoutIn(table: Table, removal: TableRemoval): Table {
+  const [chains, rules] = [new Set(removal.chains), new Set(removal.rules)]
+  const lines = table.lines.filter((line) =>
+    line.kind === 'rule'
+      ? !chains.has(line.chain) && !rules.has(line.text)
+      : line.kind === 'remark' || !chains.has(line.name),
+  )
+  return { ...table, lines }
 }
 
 /** The rule set after the removal. Everything else keeps its text and order. */

@@ -44,7 +44,7 @@ export const rulesOf = (table: Table): Rule[] => table.lines.filter((line) => li
 export const wordsOf = (rule: Pick<Rule, 'text'>): string[] => splitWords(rule.text).slice(2)
 
 /** The value of an option; null: the rule does not have the option, or has it with `!`. */
-function optionOf(rule: Rule, option: string): string | null {
+export function optionOf(rule: Rule, option: string): string | null {
   const words = wordsOf(rule)
   const at = words.indexOf(option)
   return at < 0 || words[at - 1] === '!' ? null : (words[at + 1] ?? null)
