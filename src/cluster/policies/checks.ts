@@ -1,4 +1,3 @@
-import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
@@ -9,17 +8,14 @@ import { rulesetNames } from '../netfilter/facts.ts'
 import { hasKubeRouterJump } from '../netfilter/kube-router.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { workloadTitle } from '../pods/workload.ts'
-import { boundListeners } from './bound-listeners.ts'
 import type { Reason } from './compare.ts'
 import type { Correction } from './correction.ts'
 import { afterMove, corrected } from './corrections.ts'
 import { blocksOf, podLabelKeys } from './ends.ts'
-import { ciliumWith, type Enforcer } from './enforcers.ts'
-import { contestedIn } from './exceptions.ts'
+import { ciliumWith } from './enforcers.ts'
+import { hostNetworkRules } from './host-network-rules.ts'
 import { correctionsCanBeProtected } from './protection.ts'
-import { familiesOf, namesSome, placedRules } from './ranges.ts'
-import { podFinder } from './selectors.ts'
-import { evaluatorOf, type Policy } from './verdict.ts'
+import { evaluatorOf } from './verdict.ts'
 import { onceSelecting, withoutPods } from './waiting.ts'
 
 /** Why kube-router and Cilium differ, and what to do where the run has no correction. docs/policies.md#differences */
@@ -76,20 +72,6 @@ export const sameConnections: Check = about('policies-same', 'policies allow the
 
 export const letRunCorrect = 'remove correctPolicies: false from the inventory, so that the run corrects the policy'
 
-/** Policies that select no pod yet, and may mean something else when they do, although the run corrects what it can. */
-const waitingPolicies = (facts: Facts, later: Enforcer): Policy[] =>
-  withoutPods(facts, facts.kube.policies).filter(
-    (policy) =>
-      placedRules(policy).some((placed) => namesSome(facts, placed)) ||
-      podLabelKeys(policy.spec).some((key) => !later.seesLabel(key)),
-  )
-
-/** Policies that select no pod yet, and whose ranges may tell a node's further addresses from its usual one. */
-const waitingForListeners = (facts: Facts, later: Enforcer): Policy[] =>
-  familiesOf(facts).some((family) => boundListeners(family, later).length > 0)
-    ? withoutPods(facts, facts.kube.policies).filter((one) => one.spec.egress.length > 0 && blocksOf(one).length > 0)
-    : []
-
 /** A tool leaves an added policy alone, but puts its own back as its source has it. */
 function editsUndone({ kube }: Facts, corrections: readonly Correction[], check: About): Finding[] {
   const edited = new Set(corrections.flatMap(({ policy, replaces }) => (replaces === null ? [] : policy)))
@@ -111,13 +93,14 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
   const { comparison, corrections } = afterMove(facts, cilium)
   const { unchanged, incomplete } = comparison
   const later = ciliumWith(cilium)
-  const idle = waitingPolicies(facts, later)
-  const contested = withoutPods(facts, facts.kube.policies).filter((policy) => contestedIn(policy).length > 0)
-  const doubtful = [...new Set([...idle, ...contested, ...waitingForListeners(facts, later)])]
+  const waiting = withoutPods(facts, facts.kube.policies)
+  const byIgnoredLabel = waiting.filter(({ spec }) => !podLabelKeys(spec).every(later.seesLabel))
+  // The run corrects all other differences.
+  const doubtful = waiting.filter((policy) => blocksOf(policy).length > 0 || byIgnoredLabel.includes(policy))
   const uncorrectable = onceSelecting(facts, doubtful, (then) => corrected(then, cilium).comparison)
   const coming = cilium.correctPolicies
     ? uncorrectable
-    : onceSelecting(facts, withoutPods(facts, facts.kube.policies), (then) => afterMove(then, cilium).comparison)
+    : onceSelecting(facts, waiting, (then) => afterMove(then, cilium).comparison)
   const differences = [...comparison.differences, ...coming]
   const lasting =
     cilium.correctPolicies || differences.length === 0
@@ -134,37 +117,24 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
       lasting.some((one) => one.policy === policy && one.reason === reason) ? fix : letRunCorrect,
     )
   })
-  const waiting = idle.map(namespacedName).filter((name) => !coming.some(({ policy }) => policy === name))
+  const untried = byIgnoredLabel.map(namespacedName).filter((name) => !coming.some(({ policy }) => policy === name))
   const { size } = new Set(corrections.map(({ policy }) => policy))
-  return orFine(
-    [
-      ...found,
-      ...editsUndone(facts, corrections, check),
-      ...correctionsCanBeProtected(facts.kube, corrections),
-      ...incomplete.map((namespace) =>
-        check.harms(
-          [`policies-not-compared:${namespace}`],
-          `the policies of ${namespace} were not compared completely, so connections may open or close: that namespace has too many pods, policies or exceptions of ipBlocks`,
-          'compare them yourself: docs/policies.md#differences',
-        ),
+  found.push(
+    ...editsUndone(facts, corrections, check),
+    ...correctionsCanBeProtected(facts.kube, corrections),
+    ...incomplete.map((namespace) =>
+      check.harms(
+        [`policies-not-compared:${namespace}`],
+        `the policies of ${namespace} were not compared completely, so connections may open or close: that namespace has too many pods, policies or exceptions of ipBlocks`,
+        'compare them yourself: docs/policies.md#differences',
       ),
-      ...(waiting.length === 0
-        ? []
-        : [
-            check.warns(
-              `no pod is selected now by ${firstFew(waiting)}. When one of these policies selects a pod, kube-router and Cilium may interpret the policy differently`,
-              "look at these policies' ranges and labels: docs/policies.md#differences",
-            ),
-          ]),
-    ],
-    check,
-    `policies: ${facts.kube.policies.length}${size > 0 ? `, corrected by the run: ${size}` : ''}, connections compared: ${unchanged}`,
+    ),
   )
+  const { why, fix } = reasons.seesLabel
+  if (untried.length > 0) found.push(check.warns(`no pod is selected now by ${firstFew(untried)}, but ${why}`, fix))
+  const summary = `policies: ${facts.kube.policies.length}${size > 0 ? `, corrected by the run: ${size}` : ''}, connections compared: ${unchanged}`
+  return orFine(found, check, summary)
 }
-
-/** Whether a peer names certain pods, rather than all pods of a namespace. */
-const namesPods = ({ podSelector }: PolicyPeer) =>
-  podSelector !== null && Object.keys(podSelector.matchLabels).length + podSelector.matchExpressions.length > 0
 
 export const noHostNetworkPeer: Check = about('policies-host-network', 'no policy selects pods on the host network')
 
@@ -173,21 +143,12 @@ export const noHostNetworkPeer: Check = about('policies-host-network', 'no polic
  * under Cilium (docs/policies.md#pods-on-the-host-network). Pods on the same node are allowed anyway.
  */
 export function hostNetworkPeers(facts: Facts): Finding[] {
-  const labelled = podFinder(facts.kube.namespaces, facts.kube.pods)
-  const found = facts.kube.policies.flatMap(({ namespace, name, spec }) => {
-    const peers = [...spec.ingress.flatMap(({ from }) => from), ...spec.egress.flatMap(({ to }) => to)]
-    const meant = peers.flatMap((peer) => {
-      const pods = labelled(namespace, peer)
-      const onHost = pods.filter((pod) => pod.hostNetwork)
-      return onHost.length > 0 && (namesPods(peer) || onHost.length === pods.length) ? onHost : []
-    })
-    if (meant.length === 0) return []
-    const pods = [...new Set(meant.map(workloadTitle))]
-    return noHostNetworkPeer.notes(
-      `${namespace}/${name} selects ${firstFew(pods)}, which use the host network. No selector matches pods on the host network, today or under Cilium. Connections of these pods to or from other nodes are refused today and will time out under Cilium`,
-      'if you want these connections, allow the entities host and remote-node in a CiliumNetworkPolicy after the move',
-    )
-  })
+  const found = hostNetworkRules({ facts }).map(({ policy, sources }) =>
+    noHostNetworkPeer.notes(
+      `${namespacedName(policy)} selects ${firstFew([...new Set(sources.map(workloadTitle))])}, which use the host network. No selector matches such pods, today or under Cilium`,
+      'if they must connect from other nodes, allow the entities host and remote-node in a CiliumNetworkPolicy after the move',
+    ),
+  )
   return orFine(found, noHostNetworkPeer, `policies checked: ${facts.kube.policies.length}`)
 }
 

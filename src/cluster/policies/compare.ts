@@ -1,6 +1,6 @@
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { type BoundListener, boundListeners } from './bound-listeners.ts'
 import { doubtfulPeers } from './doubtful-peers.ts'
 import {
@@ -17,6 +17,7 @@ import {
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { triedExceptions } from './exceptions.ts'
 import { apiServers } from './node-addresses.ts'
+import { familiesOf } from './ranges.ts'
 import { type Direction, type End, type Evaluator, evaluatorOf, type Flow, type Policy, typesOf } from './verdict.ts'
 
 const habits = ['bothWays', 'narrowestDecides', 'unknownPortOpens', 'sctp', 'inRange', 'seesLabel'] as const
@@ -73,19 +74,18 @@ function isSuspect({ spec }: Policy, later: Enforcer): boolean {
  * addresses that no policy can tell apart are tried once.
  */
 export function comparePolicies(facts: Facts, later: Enforcer): PolicyComparison {
-  const first = compareFamily(facts, later)
   // Only ranges tell the families apart.
   const hasRange = facts.kube.policies.flatMap(blocksOf).some(({ cidr }) => cidr.includes(':'))
-  if (!hasRange || !isDualStack(facts.kube)) return first
-  const second = compareFamily(inFamilyOf(facts, { ipv6: true }), later)
-  const key = ({ policy, effect, reason }: PolicyDifference) => `${policy} ${effect} ${reason}`
-  const known = new Set(first.differences.map(key))
+  const all = (hasRange ? familiesOf(facts) : [facts]).map((family) => compareFamily(family, later))
+  const differences = all.flatMap((one) => one.differences)
   return {
-    differences: [...first.differences, ...second.differences.filter((one) => !known.has(key(one)))],
-    unchanged: first.unchanged + second.unchanged,
-    incomplete: [...new Set([...first.incomplete, ...second.incomplete])],
+    differences: [...Map.groupBy(differences, keyOf).values()].flatMap((alike) => alike.slice(0, 1)),
+    unchanged: all.reduce((sum, { unchanged }) => sum + unchanged, 0),
+    incomplete: [...new Set(all.flatMap(({ incomplete }) => incomplete))],
   }
 }
+
+const keyOf = ({ policy, effect, reason }: Omit<PolicyDifference, 'connections'>) => `${policy} ${effect} ${reason}`
 
 function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const { policies } = facts.kube
@@ -95,7 +95,7 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const reasonOf = reasonFinder(facts, later)
   const steps = new Map<string, number>()
   const tried = new Set<string>()
-  const found = new Map<string, PolicyDifference & { seen: Set<string> }>()
+  const found = new Map<string, PolicyDifference>()
   let [alike, unlike] = [0, 0]
 
   const isToApi = ({ to, port, protocol }: Flow) =>
@@ -110,12 +110,8 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
 
   const note = ({ text, opens, reason, deciders }: Differing) => {
     for (const policy of deciders) {
-      const effect = opens ? 'opens' : 'closes'
-      const name = `${policy.namespace}/${policy.name}`
-      const key = `${name} ${effect} ${reason}`
-      const one = found.get(key) ?? { policy: name, effect, reason, connections: [], seen: new Set<string>() }
-      one.seen.add(text)
-      found.set(key, one)
+      const one = { policy: namespacedName(policy), effect: opens ? 'opens' : 'closes', reason } as const
+      found.getOrInsert(keyOf(one), { ...one, connections: [] }).connections.push(text)
     }
   }
 
@@ -166,7 +162,7 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const tooLarge = [...steps].filter(([, spent]) => spent > mostSteps).map(([namespace]) => namespace)
   return {
     differences: [...found.values()]
-      .map(({ seen, ...one }) => ({ ...one, connections: [...seen].sort() }))
+      .map((one) => ({ ...one, connections: [...new Set(one.connections)].sort() }))
       .sort((a, b) => (a.effect === b.effect ? (a.policy < b.policy ? -1 : 1) : a.effect === 'opens' ? -1 : 1)),
     // What was cut off is not known to be unchanged.
     unchanged: atListeners + (tooLarge.length > 0 ? alike : countFlows(sides.all, ends, ports) - unlike),

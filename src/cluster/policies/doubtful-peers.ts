@@ -11,6 +11,7 @@ import type { Enforcer } from './enforcers.ts'
 import { podFinder } from './selectors.ts'
 import {
   areOpen,
+  blocksIn,
   type Direction,
   type End,
   type Evaluator,
@@ -53,7 +54,7 @@ function grantReader(kube: Facts['kube'], ends: readonly End[], { enforcer, sele
 
   const grantsOf = (policy: Policy, direction: Direction): Grant[] =>
     rulesOf(policy, direction).flatMap((rule): Grant[] => {
-      const blocks = rule.peers.flatMap(({ ipBlock }) => ipBlock ?? [])
+      const blocks = blocksIn(rule)
       const labelled = union(rule.peers.map((peer) => selectedBy(policy.namespace, peer)))
       const inRanges = addresses.flatMap(({ isIn, set }) => (areOpen(blocks, isIn, enforcer) ? set : []))
       const peers = rule.peers.length === 0 ? everybody : union([labelled, ...inRanges])

@@ -5,7 +5,7 @@ import { rangeFinder } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { workloadTitle } from '../pods/workload.ts'
 import { apiServers, externalIpsOf, gatewayOf, senderAddress, translatedPorts } from './node-addresses.ts'
-import { type Direction, type End, evaluatorOf, type Flow, type Policy } from './verdict.ts'
+import { type Block, blocksIn, type Direction, type End, evaluatorOf, type Flow, type Policy } from './verdict.ts'
 
 /** The ends of connections that a comparison of policies tries: one for everything that no policy can tell apart. */
 
@@ -17,8 +17,7 @@ export const peersOf = ({ ingress, egress }: PolicySpec): PolicyPeer[] => [
   ...egress.flatMap(({ to }) => to),
 ]
 
-export const blocksOf = ({ spec }: Policy): NonNullable<PolicyPeer['ipBlock']>[] =>
-  peersOf(spec).flatMap(({ ipBlock }) => (ipBlock ? [ipBlock] : []))
+export const blocksOf = ({ spec }: Policy): Block[] => blocksIn({ peers: peersOf(spec) })
 
 export const rangesOf = (policies: readonly Policy[]): string[] => [
   ...new Set(policies.flatMap(blocksOf).flatMap(({ cidr, except }) => [cidr, ...except])),
@@ -39,11 +38,8 @@ export const podLabelKeys = (spec: PolicySpec): string[] =>
  */
 export function representatives(kube: Facts['kube']): KubePod[] {
   const { policies, pods } = kube
-  const keys = new Set(
-    policies.flatMap(({ spec }) =>
-      peersOf(spec).flatMap(({ podSelector }) => (podSelector === null ? [] : selectorKeys(podSelector))),
-    ),
-  )
+  const selectors = policies.flatMap(({ spec }) => peersOf(spec).flatMap(({ podSelector }) => podSelector ?? []))
+  const keys = new Set(selectors.flatMap(selectorKeys))
   const [rangesWith, { selecting }] = [rangeFinder(rangesOf(policies)), evaluatorOf(kube)]
   const keyOf = (pod: KubePod) =>
     JSON.stringify([
@@ -125,11 +121,13 @@ export interface PortFinder {
 export function portFinder(facts: Facts): PortFinder {
   const [servers, translated] = [apiServers(facts), translatedPorts(facts.kube)]
   const isTranslated = new Set(translated.map(portKey))
-  const named = new Set([
-    ...[...facts.kube.policies.flatMap(portsIn), ...facts.kube.pods.flatMap(declaredBy), ...servers, ...translated].map(
-      ({ port }) => port,
-    ),
-  ])
+  const all = [
+    ...facts.kube.policies.flatMap(portsIn),
+    ...facts.kube.pods.flatMap(declaredBy),
+    ...servers,
+    ...translated,
+  ]
+  const named = new Set(all.map(({ port }) => port))
   const unnamedFrom = (first: number): number => {
     let port = first
     while (named.has(port)) port++

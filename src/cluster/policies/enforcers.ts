@@ -7,6 +7,7 @@ import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { isOnK3sRange } from '../cilium/kept-range.ts'
 import { assumedForPolicies, matchesPodsByCidr, takesEverythingForWorld } from '../cilium/release-table.ts'
 import { devicesOf, type Link } from '../values/devices.ts'
+import { isOn } from '../values/paths.ts'
 import { apiServers } from './node-addresses.ts'
 
 /*
@@ -66,7 +67,7 @@ export function ciliumWith({ version, move, values }: CiliumSettings): Enforcer 
     bothWays: false,
     narrowestDecides: false,
     unknownPortOpens: false,
-    sctp: hasSctp(values.sctp),
+    sctp: isOn(values, 'sctp.enabled'),
     inRange(what, address, cidr) {
       if (what === 'other') return isInCidr(address, cidr)
       if (!inCluster[what] || (worldOnly && /\/0$/.test(cidr))) return false
@@ -101,9 +102,6 @@ export function ciliumOf(facts: Facts): Enforcer {
     },
   })
 }
-
-const hasSctp = (value: unknown): boolean =>
-  typeof value === 'object' && value !== null && 'enabled' in value && value.enabled === true
 
 /** Cilium's own list: pkg/labelsfilter/filter.go in 1.18. With `!`: ignored. */
 const defaultLabels = [
@@ -144,11 +142,7 @@ function labelFilter(added: string): (key: string) => boolean {
     const [included, ignored] = [Math.max(0, ...lengths(false)), lengths(true)]
     return ignored.length === 0 ? !onlyListed || included > 0 : included > Math.min(...ignored)
   }
-  return (key) => {
-    const seen = known.get(key) ?? isSeen(key)
-    known.set(key, seen)
-    return seen
-  }
+  return (key) => known.getOrInsertComputed(key, isSeen)
 }
 
 /** Cilium with its default settings. */

@@ -6,20 +6,18 @@ import { k3sPodRange } from '../cilium/kept-range.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import { apiServers } from './node-addresses.ts'
 import { placedRules } from './ranges.ts'
-import type { Block, Policy } from './verdict.ts'
-
-const blocksByRule = (policy: Policy): Block[][] =>
-  placedRules(policy).map(({ rule }) => rule.peers.flatMap(({ ipBlock }) => ipBlock ?? []))
+import { blocksIn, type Policy } from './verdict.ts'
 
 /** The exceptions that another range of the same rule allows. */
 export const contestedIn = (policy: Policy): string[] =>
-  blocksByRule(policy).flatMap((blocks) => {
+  placedRules(policy).flatMap(({ rule }) => {
+    const blocks = blocksIn(rule)
     const isAllowed = (one: string) =>
       blocks.some(({ cidr, except }) => isInCidr(one, cidr) && !except.some((other) => isInCidr(one, other)))
     return blocks.length < 2 ? [] : blocks.flatMap(({ except }) => except).filter(isAllowed)
   })
 
-const blocksOfAll = (policies: readonly Policy[]) => policies.flatMap(blocksByRule).flat()
+const blocksOfAll = (policies: readonly Policy[]) => policies.flatMap(placedRules).flatMap(({ rule }) => blocksIn(rule))
 
 /** Each range is one more end for every pod that a policy selects. */
 const mostRanges = 50

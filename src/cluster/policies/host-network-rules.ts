@@ -1,6 +1,7 @@
 import type { KubeFacts, KubePod } from '../../access/kube/facts.ts'
-import type { LabelSelector, PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
-import { matches, type Policy, policiesOf } from './verdict.ts'
+import type { PolicySpec } from '../../access/kube/policy-spec.ts'
+import { podFinder } from './selectors.ts'
+import { ownPods, type Policy, policiesOf } from './verdict.ts'
 
 type Ports = PolicySpec['ingress'][number]['ports']
 
@@ -14,34 +15,20 @@ export interface HostNetworkRule {
   backends: readonly KubePod[]
 }
 
-const matchesNothing: LabelSelector = { matchLabels: {}, matchExpressions: [] }
-
-/** The pods whose labels a peer selects. Pods of Jobs come and go; rules are not written for them. */
-function podsOf(kube: KubeFacts, namespace: string, { podSelector, namespaceSelector }: PolicyPeer): KubePod[] {
-  const inNamespaces = kube.namespaces.filter(({ name, labels }) =>
-    namespaceSelector === null ? name === namespace : matches(namespaceSelector, labels),
-  )
-  const names = new Set(inNamespaces.map(({ name }) => name))
-  return kube.pods.filter(
-    (pod) =>
-      pod.phase === 'Running' &&
-      !pod.owner?.startsWith('Job/') &&
-      names.has(pod.namespace) &&
-      matches(podSelector ?? matchesNothing, pod.labels),
-  )
-}
-
 /** Rules whose selectors name hostNetwork pods and no others. If others are named too, the rule may be for those. */
 export function hostNetworkRules({ facts: { kube } }: { facts: { kube: KubeFacts } }): HostNetworkRule[] {
+  const running = kube.pods.filter(({ phase }) => phase === 'Running')
+  // Pods of Jobs come and go; rules are not written for them.
+  const lasting = running.filter(({ owner }) => !owner?.startsWith('Job/'))
+  const [podsOf, runningIn] = [podFinder(kube.namespaces, lasting), podFinder(kube.namespaces, running)]
   return kube.policies.flatMap((policy) => {
-    const backends = kube.pods.filter(
-      (pod) => pod.phase === 'Running' && policiesOf([policy], pod, 'Ingress').length > 0,
+    const backends = runningIn(policy.namespace, ownPods(policy)).filter(
+      (pod) => policiesOf([policy], pod, 'Ingress').length > 0,
     )
     if (backends.length === 0) return []
     return policy.spec.ingress.flatMap(({ from, ports }) => {
       const sources = from
-        .filter(({ ipBlock }) => ipBlock === null)
-        .map((peer) => podsOf(kube, policy.namespace, peer))
+        .map((peer) => podsOf(policy.namespace, peer))
         .filter((pods) => pods.length > 0 && pods.every(({ hostNetwork }) => hostNetwork))
         .flat()
       return sources.length === 0 ? [] : [{ policy, ports, sources: [...new Set(sources)], backends }]

@@ -2,25 +2,18 @@
  * Whom the ipBlocks of a rule name. Cilium matches no pod and no node by its address, and can say the same in other words only for
  * all pods, all nodes, or the API servers. Pure.
  */
+
 import type { Entity, NodePolicy } from '../../access/kube/correction.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import { added, type Correction } from './correction.ts'
+import { portKey } from './ends.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { apiServers, senderAddress, translatedPorts } from './node-addresses.ts'
-import {
-  areOpen,
-  type Block,
-  type Direction,
-  type Flow,
-  isPort,
-  type Policy,
-  type Rule,
-  rulesOf,
-  typesOf,
-} from './verdict.ts'
+import { callOf } from './translation.ts'
+import { areOpen, blocksIn, type Direction, isPort, type Policy, type Rule, rulesOf, typesOf } from './verdict.ts'
 
 export interface PlacedRule {
   direction: Direction
@@ -31,8 +24,6 @@ export const placedRules = (policy: Policy): PlacedRule[] =>
   (['Ingress', 'Egress'] as const)
     .filter((direction) => typesOf(policy.spec).includes(direction))
     .flatMap((direction) => rulesOf(policy, direction).map((rule) => ({ direction, rule })))
-
-const blocksIn = ({ peers }: Rule): Block[] => peers.flatMap(({ ipBlock }) => ipBlock ?? [])
 
 /** Whether kube-router lets this address in, or all of a range. */
 const isOpen = (rule: Rule, address: string): boolean =>
@@ -63,17 +54,9 @@ function namesAllNodes(facts: Facts, { direction, rule }: PlacedRule): boolean {
   return addresses.length > 0 && addresses.every((one) => isOpen(rule, one))
 }
 
-/** Whether the rule names some pods or nodes, and no correction can name just those. */
-export function namesSome(facts: Facts, placed: PlacedRule): boolean {
-  const { direction, rule } = placed
-  const hasPods = (range: string) => isOpen(rule, range) || blocksIn(rule).some(({ cidr }) => isInCidr(cidr, range))
-  return (
-    (podRanges(facts).some(hasPods) && !namesAllPods(facts, rule)) ||
-    (nodeAddresses(facts, direction).some((one) => isOpen(rule, one)) &&
-      !namesAllNodes(facts, placed) &&
-      entitiesOf(facts, placed) === null)
-  )
-}
+/** Whether these ports of a rule have that port of a node. */
+const hasPort = (ports: Rule['ports'], port: { port: number; protocol: string }): boolean =>
+  ports.length === 0 || ports.some((one) => isPort(one, callOf({ kind: 'address', address: '' }, port), kubeRouter))
 
 const lastPort = 65_535
 
@@ -106,14 +89,10 @@ function portsAtOtherNodes(facts: Facts, placed: PlacedRule): Rule['ports'] {
   if (direction === 'Ingress' || !namesAllNodes(facts, placed) || namesAllPods(facts, rule)) return []
   // The caller's own node translates a load balancer's port, whichever node is called.
   const ofServiceLb = translatedPorts({ ...facts.kube, services: [], pods: facts.kube.pods.filter(isOfServiceLb) })
-  const ports = translatedPorts(facts.kube).filter(({ port, protocol }) => {
-    const call = { to: { kind: 'address', address: '' }, port, protocol: protocol as Flow['protocol'] } as const
-    return (
-      !ofServiceLb.some((one) => one.port === port && one.protocol === protocol) &&
-      (rule.ports.length === 0 || rule.ports.some((one) => isPort(one, call, kubeRouter)))
-    )
-  })
-  return [...new Map(ports.map((one) => [`${one.port}${one.protocol}`, { ...one, endPort: null }])).values()].sort(
+  const ports = translatedPorts(facts.kube).filter(
+    (port) => hasPort(rule.ports, port) && !ofServiceLb.some((one) => portKey(one) === portKey(port)),
+  )
+  return [...new Map(ports.map((one) => [portKey(one), { ...one, endPort: null }])).values()].sort(
     (a, b) => a.port - b.port || a.protocol.localeCompare(b.protocol),
   )
 }
@@ -136,9 +115,7 @@ function entitiesOf(facts: Facts, placed: PlacedRule): { entities: Entity[]; por
   if (named.length === servers.length) return { entities: [...nodes, 'kube-apiserver'], ports }
   // Whoever may call the API at one server gains nothing by calling it at another.
   const api = { protocol: 'TCP', port: first.port } as const
-  const to = { kind: 'address', address: first.address } as const
-  const allowsApi = ports.length === 0 || ports.some((one) => isPort(one, { ...api, to }, kubeRouter))
-  return allowsApi ? { entities: ['kube-apiserver'], ports: [{ ...api, endPort: null }] } : null
+  return hasPort(ports, api) ? { entities: ['kube-apiserver'], ports: [{ ...api, endPort: null }] } : null
 }
 
 /** Cilium refuses a longer list: pkg/policy/api/rule_validation.go */

@@ -2,26 +2,21 @@
  * Egress policies at NodePorts, host ports and load balancers. Where the caller's own node translates a call, kube-router judges it
  * by the pod behind the port. Cilium judges it by the address and port that were called. Pure.
  */
-import type { KubePod } from '../../access/kube/facts.ts'
-import { podsBehind } from '../../access/kube/services.ts'
+
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { servesBalancersBesideKubeProxy } from '../cilium/release-table.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
-import { isOfServiceLb } from '../pods/turns.ts'
-import { flowNameOf } from '../pods/workload.ts'
 import { letRunCorrect, sameConnections } from './checks.ts'
 import { afterMove } from './corrections.ts'
-import { isAlive, representatives } from './ends.ts'
+import { representatives } from './ends.ts'
 import { ciliumOn } from './enforcers.ts'
 import { apiServers, externalIpsOf } from './node-addresses.ts'
-import { type End, evaluatorOf, type Flow } from './verdict.ts'
+import { type Call, callOf, callsBehind, portsOfNodes } from './translation.ts'
+import { type End, evaluatorOf } from './verdict.ts'
 import { podFor, withoutPods } from './waiting.ts'
-
-type Call = Omit<Flow, 'from'>
-type Service = Facts['kube']['services'][number]
 
 /** A port that leads to pods. */
 interface Entrance {
@@ -49,18 +44,6 @@ function endsAt({ kube, nodes }: Facts, address: string): End[] {
   return own === address ? [node] : [node, { kind: 'address', address }]
 }
 
-const callsBehind = (
-  { kube }: Facts,
-  service: Service,
-  { protocol, port, targetPort = port }: Service['ports'][number],
-) =>
-  podsBehind(kube.pods, service).flatMap((pod): Call[] => {
-    const own = pod.containerPorts?.find(({ name }) => name === targetPort)?.port ?? targetPort
-    return typeof own === 'number' && !pod.hostNetwork
-      ? [{ to: { kind: 'pod', pod }, port: own, protocol: protocol as Flow['protocol'] }]
-      : []
-  })
-
 /** Cilium translates `externalIPs` itself. */
 const balancers = (facts: Facts): Entrance[] =>
   facts.kube.services.flatMap((service) => {
@@ -69,67 +52,24 @@ const balancers = (facts: Facts): Entrance[] =>
     const ends = addresses.flatMap((one) => endsAt(facts, one))
     return service.ports.map((one) => ({
       name: `${namespacedName(service)}:${one.port}`,
-      translated: ends.map((to) => ({ to, port: one.port, protocol: one.protocol as Flow['protocol'] })),
+      translated: ends.map((to) => callOf(to, one)),
       remote: [],
-      behind: callsBehind(facts, service, one),
+      behind: callsBehind(facts.kube, service, [one]).filter(({ to }) => !to.pod.hostNetwork),
     }))
   })
 
-/** @param isLocal only the nodes of the pods behind it answer another node */
-function atNodes({ kube }: Facts, name: string, port: number, behind: Call[], isLocal: boolean): Entrance[] {
-  const protocol = behind[0]?.protocol
-  if (protocol === undefined) return []
-  const withPod = new Set(behind.map(({ to }) => to.kind === 'pod' && to.pod.node))
-  const serving = kube.nodes.filter((node) => !isLocal || withPod.has(node.name))
-  const call = (node: string, address: string): Call => ({ to: nodeAt(node, address), port, protocol })
-  return [
-    {
-      name: `${name}:${port}`,
+const atNodes = ({ kube }: Facts): Entrance[] =>
+  portsOfNodes(kube).map(({ name, isLocal, behind, ...called }) => {
+    const withPod = new Set(behind.map(({ to }) => to.pod.node))
+    const serving = kube.nodes.filter((node) => !isLocal || withPod.has(node.name))
+    return {
+      name: `${name}:${called.port}`,
       // Where two nodes serve the port, a pod that may call it reaches the same pods today, at the other node.
-      translated: serving.length > 1 ? [] : serving.map((node) => call(node.name, node.internalIp)),
-      remote: kube.nodes.length > 1 ? serving.map(({ internalIp }) => call('', internalIp)) : [],
+      translated: serving.length > 1 ? [] : serving.map((node) => callOf(nodeAt(node.name, node.internalIp), called)),
+      remote: kube.nodes.length > 1 ? serving.map(({ internalIp }) => callOf(nodeAt('', internalIp), called)) : [],
       behind,
-    },
-  ]
-}
-
-const nodePorts = (facts: Facts): Entrance[] =>
-  facts.kube.services.flatMap((service) =>
-    service.ports.flatMap((one) =>
-      one.nodePort
-        ? atNodes(
-            facts,
-            namespacedName(service),
-            one.nodePort,
-            callsBehind(facts, service, one),
-            Boolean(service.localOnly),
-          )
-        : [],
-    ),
-  )
-
-/** Those of ServiceLB count as load balancers. */
-function hostPorts(facts: Facts): Entrance[] {
-  const ofPod = (pod: KubePod) =>
-    (pod.containerPorts ?? []).flatMap(({ hostPort, port, protocol }) => {
-      const call: Call = { to: { kind: 'pod', pod }, port, protocol: protocol as Flow['protocol'] }
-      return hostPort ? { name: flowNameOf(pod), hostPort, call } : []
-    })
-  const all = facts.kube.pods.filter((pod) => isAlive(pod) && !isOfServiceLb(pod)).flatMap(ofPod)
-  const alike = Map.groupBy(all, ({ name, hostPort, call }) => `${name} ${hostPort} ${call.protocol}`)
-  return [...alike.values()].flatMap((some) => {
-    const [first] = some
-    return first
-      ? atNodes(
-          facts,
-          first.name,
-          first.hostPort,
-          some.map(({ call }) => call),
-          true,
-        )
-      : []
+    }
   })
-}
 
 const isSamePort = (one: Call, other: Call): boolean => one.port === other.port && one.protocol === other.protocol
 
@@ -159,62 +99,48 @@ export function translatedPortsSame(facts: Facts, { cilium }: Inventory): Findin
   )
   const callers = [...representatives(facts.kube), ...coming].filter((pod) => today.selecting(pod, 'Egress').length > 0)
   if (callers.length === 0) return []
-  const ofNodes = [...nodePorts(facts), ...hostPorts(facts)]
+  const ofNodes = atNodes(facts)
   const entrances = [...(servesBalancersBesideKubeProxy(cilium.version) ? [] : balancers(facts)), ...ofNodes]
   if (entrances.length === 0) return []
   const { facts: then, comparison } = afterMove(facts, cilium)
   const later = evaluatorOf(then.kube, ciliumOn(then, cilium))
-  const changes = callers.flatMap((pod) => {
+  const byPolicy = () => new Map<string, { name: string; port: string; isInUse: boolean }[]>()
+  const [opened, closed] = [byPolicy(), byPolicy()]
+  for (const pod of callers) {
     const [from, policies] = [{ kind: 'pod', pod } as const, today.selecting(pod, 'Egress')]
     const allowing = (call: Call) => policies.filter((one) => today.admits(one, 'Egress', { ...call, from }) !== false)
+    const isAllowed = (call: Call) => allowing(call).length > 0
     const isAllowedLater = (call: Call) => later.verdict({ ...call, from }).allowed
-    const isRefused = (behind: Call[]) => behind.length > 0 && behind.every((one) => allowing(one).length === 0)
-    return entrances.flatMap(({ name, translated, remote, behind }) => {
-      const of = (opens: boolean, calls: Call[]) =>
-        calls.flatMap((call) =>
-          allowing(call).map((policy) => ({
-            opens,
-            policy: namespacedName(policy),
-            name,
-            port: `${call.port}/${call.protocol}`,
-            isInUse:
-              isServedByNode(facts, call) ||
-              ofNodes.some((one) => one.remote.some((other) => isSamePort(call, other) && allowing(other).length > 0)),
-          })),
-        )
-      return [
-        ...of(true, isRefused(behind) ? translated.filter(isAllowedLater) : []),
-        ...of(
-          false,
-          remote.filter((call) => allowing(call).length > 0 && !isAllowedLater(call)),
-        ),
-      ]
-    })
-  })
-  const portsByPolicy = (wanted: boolean) =>
-    [
-      ...Map.groupBy(
-        changes.filter(({ opens }) => opens === wanted),
-        ({ policy }) => policy,
-      ),
-    ].map(([policy, some]) => [policy, firstFew([...new Set(some.map(({ name }) => name))]), some] as const)
+    const note = (changes: typeof opened, name: string, call: Call) => {
+      const isInUse =
+        isServedByNode(facts, call) ||
+        ofNodes.some(({ remote }) => remote.some((one) => isSamePort(call, one) && isAllowed(one)))
+      for (const policy of allowing(call))
+        changes.getOrInsert(namespacedName(policy), []).push({ name, port: `${call.port}/${call.protocol}`, isInUse })
+    }
+    for (const { name, translated, remote, behind } of entrances) {
+      if (behind.length > 0 && !behind.some(isAllowed))
+        for (const call of translated.filter(isAllowedLater)) note(opened, name, call)
+      for (const call of remote) if (isAllowed(call) && !isAllowedLater(call)) note(closed, name, call)
+    }
+  }
+  // Where the policy differs at other ports too, the comparison has the finding and the remedy.
+  for (const { policy, reason } of comparison.differences) if (reason === 'toNodes') closed.delete(policy)
+  const named = (ports: readonly { name: string }[]) => firstFew([...new Set(ports.map(({ name }) => name))])
   return [
-    ...portsByPolicy(true).map(([policy, ports, opened]) =>
+    ...[...opened].map(([policy, ports]) =>
       sameConnections.harms(
         [`policy-opens:${policy}`],
-        `${policy}: beside kube-proxy, Cilium ${cilium.version} judges a call of a load balancer, NodePort or host port by its address and port, which this policy allows. Today it refuses the pods behind them: ${ports}`,
-        howToKeepClosed(opened),
+        `${policy}: beside kube-proxy, Cilium ${cilium.version} judges a call of a load balancer, NodePort or host port by its address and port, which this policy allows. Today it refuses the pods behind them: ${named(ports)}`,
+        howToKeepClosed(ports),
       ),
     ),
-    // Where the policy differs at other ports too, the comparison has the finding and the remedy.
-    ...portsByPolicy(false)
-      .filter(([policy]) => !comparison.differences.some((one) => one.policy === policy && one.reason === 'toNodes'))
-      .map(([policy, ports]) =>
-        sameConnections.harms(
-          [`policy-closes:${policy}`],
-          `${policy} allows these ports of other nodes by ipBlock, which matches no node under Cilium: ${ports}`,
-          cilium.correctPolicies ? 'let the ranges cover all nodes, in each IP family of the cluster' : letRunCorrect,
-        ),
+    ...[...closed].map(([policy, ports]) =>
+      sameConnections.harms(
+        [`policy-closes:${policy}`],
+        `${policy} allows these ports of other nodes by ipBlock, which matches no node under Cilium: ${named(ports)}`,
+        cilium.correctPolicies ? 'let the ranges cover all nodes, in each IP family of the cluster' : letRunCorrect,
       ),
+    ),
   ]
 }

@@ -73,50 +73,48 @@ export function evaluatorOf(kube: Kube, enforcer: Enforcer = kubeRouter): Evalua
   const indexes = new Map<readonly Policy[], (port: number) => Policy[]>()
   const opening = (pod: KubePod, direction: Direction, port: number): Policy[] =>
     indexes.getOrInsertComputed(selecting(pod, direction), (policies) => byPort(policies, portsOfPolicy))(port)
-  const rules = ruleReader(kube, enforcer)
+  const byRule = ruleReader(kube, enforcer)
   const admitsNode = correctionReader(enforcer)
 
   /** A rule for the other direction counts too, where one chain is used for both and the policy selects the peer. */
   const admitsSeen = (policy: Policy, direction: Direction, own: KubePod, peer: End, seen: Aspect, flow: Flow) =>
-    rules.admit(policy, direction, seen, flow) ||
+    byRule(policy, direction, seen, flow) ||
     (enforcer.bothWays &&
       peer.kind === 'pod' &&
       selects(policy, peer.pod, opposite[direction]) &&
-      aspects({ kind: 'pod', pod: own }).some((one) => rules.admit(policy, opposite[direction], one, flow)))
+      aspects({ kind: 'pod', pod: own }).some((one) => byRule(policy, opposite[direction], one, flow)))
 
-  const evaluator = (
-    direction: Direction,
-    flow: Flow,
-    only?: Policy,
-  ): { selected: boolean; allowed: boolean | null } => {
+  function allows(direction: Direction, flow: Flow, only?: Policy): boolean | null {
     const [own, peer] = direction === 'Ingress' ? [flow.to, flow.from] : [flow.from, flow.to]
-    if (own.kind !== 'pod') return { selected: false, allowed: true }
-    if (only === undefined && selecting(own.pod, direction).length === 0) return { selected: false, allowed: true }
-    if (direction === 'Ingress' && peer.kind === 'node' && peer.name === own.pod.node)
-      return { selected: true, allowed: true }
+    if (own.kind !== 'pod' || (only === undefined && selecting(own.pod, direction).length === 0)) return true
+    if (direction === 'Ingress' && peer.kind === 'node' && peer.name === own.pod.node) return true
     const by = only === undefined ? opening(own.pod, direction, flow.port) : [only]
     const answers = aspects(peer).map(
       (seen) =>
         by.some((policy) => admitsSeen(policy, direction, own.pod, peer, seen, flow)) ||
         (only === undefined && admitsNode(direction, own.pod, seen, flow)),
     )
-    return { selected: true, allowed: unanimous(answers) }
+    return unanimous(answers)
   }
   return {
     enforcer,
     selecting,
     selects,
     opening,
-    verdict(flow) {
-      const [egress, ingress] = [evaluator('Egress', flow), evaluator('Ingress', flow)]
-      return {
-        fromSelected: egress.selected,
-        toSelected: ingress.selected,
-        allowed: isItself(flow) || both(egress.allowed, ingress.allowed),
-      }
-    },
-    admits: (policy, direction, flow) => evaluator(direction, flow, policy).allowed,
+    verdict: (flow) => ({
+      fromSelected: flow.from.kind === 'pod' && selecting(flow.from.pod, 'Egress').length > 0,
+      toSelected: flow.to.kind === 'pod' && selecting(flow.to.pod, 'Ingress').length > 0,
+      allowed: isItself(flow) || both(allows('Egress', flow), allows('Ingress', flow)),
+    }),
+    admits: (policy, direction, flow) => allows(direction, flow, policy),
   }
+}
+
+/** The policies of one end, if none of them allows a connection. */
+export function refusersOf({ selecting, admits }: Evaluator, direction: Direction, flow: Flow): readonly Policy[] {
+  const end = direction === 'Ingress' ? flow.to : flow.from
+  const policies = end.kind === 'pod' ? selecting(end.pod, direction) : []
+  return policies.every((one) => admits(one, direction, flow) === false) ? policies : []
 }
 
 /** Finds the items that may open a port, in their order. null among an item's ports: it may open any. */
@@ -159,7 +157,7 @@ function correctionReader(enforcer: Enforcer) {
   const known = { Ingress: new Map<KubePod, Finder>(), Egress: new Map<KubePod, Finder>() }
 
   return (direction: Direction, own: KubePod, peer: Aspect, flow: Flow): boolean => {
-    if (forNodes === undefined || peer.pod !== null || !peer.isNode) return false
+    if (forNodes === undefined || peer.what !== 'node') return false
     const end = direction === 'Ingress' ? flow.from : flow.to
     // A node with a name may be the pod's own, now or when the pod starts next.
     const isRemote = end.kind === 'node' && end.name === ''
@@ -202,16 +200,14 @@ export function typesOf({ policyTypes, egress }: PolicySpec): readonly string[] 
   return policyTypes ?? (egress.length > 0 ? ['Ingress', 'Egress'] : ['Ingress'])
 }
 
-/** A peer as a rule sees it: a pod with labels, or one address. */
-type Aspect = { pod: KubePod; addresses: readonly string[] } | { pod: null; address: string; isNode: boolean }
+/** A peer as a rule sees it: one address, and a pod's labels. */
+type Aspect = { what: 'pod'; pod: KubePod; address: string | null } | { what: 'node' | 'other'; address: string }
 
 function aspects(end: End): Aspect[] {
-  if (end.kind === 'pod' && !end.pod.hostNetwork) {
-    return [{ pod: end.pod, addresses: end.pod.ip === null ? [] : [end.pod.ip] }]
-  }
-  if (end.kind === 'address') return [{ pod: null, address: end.address, isNode: false }]
+  if (end.kind === 'address') return [{ what: 'other', address: end.address }]
+  if (end.kind === 'pod' && !end.pod.hostNetwork) return [{ what: 'pod', pod: end.pod, address: end.pod.ip }]
   const addresses = end.kind === 'node' ? end.addresses : end.pod.ip === null ? [] : [end.pod.ip]
-  return addresses.map((address) => ({ pod: null, address, isNode: true }))
+  return addresses.map((address) => ({ what: 'node', address }))
 }
 
 export type Block = NonNullable<PolicyPeer['ipBlock']>
@@ -260,50 +256,32 @@ export const ownPods = ({ spec }: Policy): PolicyPeer => ({
   ipBlock: null,
 })
 
+export const blocksIn = ({ peers }: Pick<Rule, 'peers'>): Block[] => peers.flatMap(({ ipBlock }) => ipBlock ?? [])
+
+/** Finds whether a rule of a policy lets a peer in. */
 function ruleReader(kube: Kube, enforcer: Enforcer) {
   const { seesLabel, inRange } = enforcer
   const [labelsOf, receivers] = [namespaceLabels(kube.namespaces), receiversIn(kube, enforcer)]
-  const read = new Map<Policy, Record<Direction, { rule: Rule; opensAll: boolean }[]>>()
+  const read = (policy: Policy, direction: Direction) =>
+    rulesOf(policy, direction).map((rule) => ({
+      ...rule,
+      blocks: blocksIn(rule),
+      opensAll: enforcer.unknownPortOpens && receivers.lackPorts(policy, direction, rule),
+    }))
+  const known = new Map<Policy, Record<Direction, ReturnType<typeof read>>>()
+  const readBoth = (policy: Policy) => ({ Ingress: read(policy, 'Ingress'), Egress: read(policy, 'Egress') })
 
-  const rulesIn = (policy: Policy, direction: Direction) => {
-    const known = read.get(policy)
-    if (known !== undefined) return known[direction]
-    const of = (one: Direction) =>
-      rulesOf(policy, one).map((rule) => ({
-        rule,
-        opensAll: enforcer.unknownPortOpens && receivers.lackPorts(policy, one, rule),
-      }))
-    const made = { Ingress: of('Ingress'), Egress: of('Egress') }
-    read.set(policy, made)
-    return made[direction]
-  }
-
-  const isInRanges = (blocks: readonly Block[], peer: Aspect): boolean => {
-    const what = peer.pod !== null ? 'pod' : peer.isNode ? 'node' : 'other'
-    const addresses = peer.pod === null ? [peer.address] : peer.addresses
-    return addresses.some((address) => areOpen(blocks, (cidr) => inRange(what, address, cidr), enforcer))
-  }
-
-  return {
-    admit(policy: Policy, direction: Direction, peer: Aspect, flow: Flow): boolean {
-      return rulesIn(policy, direction).some(({ rule: { peers, ports }, opensAll }) => {
-        const isPortOpen = ports.length === 0 || ports.some((one) => isPort(one, flow, enforcer))
-        if (peers.length === 0) return isPortOpen
-        const { pod } = peer
-        const bySelector =
-          pod !== null &&
-          peers.some((one) => one.ipBlock === null && isSelected(one, policy.namespace, pod, labelsOf, seesLabel))
-        if (bySelector && (isPortOpen || opensAll)) return true
-        return (
-          isPortOpen &&
-          isInRanges(
-            peers.flatMap(({ ipBlock }) => (ipBlock === null ? [] : [ipBlock])),
-            peer,
-          )
-        )
-      })
-    },
-  }
+  return (policy: Policy, direction: Direction, peer: Aspect, flow: Flow): boolean =>
+    known.getOrInsertComputed(policy, readBoth)[direction].some(({ peers, ports, blocks, opensAll }) => {
+      const isPortOpen = ports.length === 0 || ports.some((one) => isPort(one, flow, enforcer))
+      if (peers.length === 0) return isPortOpen
+      const bySelector =
+        peer.what === 'pod' &&
+        peers.some((one) => one.ipBlock === null && isSelected(one, policy.namespace, peer.pod, labelsOf, seesLabel))
+      if (bySelector && (isPortOpen || opensAll)) return true
+      const { what, address } = peer
+      return isPortOpen && address !== null && areOpen(blocks, (cidr) => inRange(what, address, cidr), enforcer)
+    })
 }
 
 /**

@@ -1,8 +1,10 @@
 /** Policies that select no pod now, such as those of a CronJob between two runs, or of a workload that is scaled down. Pure. */
+
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { LabelSelector } from '../../access/kube/policy-spec.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
+import { flowNameOf } from '../pods/workload.ts'
 import type { PolicyComparison, PolicyDifference, Reason } from './compare.ts'
 import { isAlive, peersOf } from './ends.ts'
 import { contestedIn } from './exceptions.ts'
@@ -42,6 +44,33 @@ const standIn = (sample: KubePod, namespace: string, name: string, labels: Label
   ports: [],
   containerPorts: [],
 })
+
+type Recording = Pick<NonNullable<Facts['flows']>, 'cronJobs' | 'controllers'>
+
+/**
+ * Some pods of each workload, on the pod network. A CronJob between two runs gets a pod as it would make one, and so does each of
+ * these controllers that is scaled down.
+ */
+export function podsByWorkload(
+  kube: Facts['kube'],
+  { cronJobs }: Recording,
+  controllers: Recording['controllers'] = {},
+) {
+  const networked = kube.pods.filter(({ hostNetwork, ip }) => !hostNetwork && ip !== null)
+  const onHost = new Set(kube.pods.filter(({ hostNetwork }) => hostNetwork).map(flowNameOf))
+  const planned = [
+    ...Object.entries(controllers).filter(([workload]) => !onHost.has(workload)),
+    ...Object.entries(cronJobs).map(([workload, labels]) => [workload, { labels, ports: [] }] as const),
+  ].flatMap(([workload, { labels, ports }]) => {
+    const [namespace = '', name = ''] = workload.split('/')
+    return networked[0]
+      ? [[workload, [{ ...networked[0], namespace, name, labels, containerPorts: [...ports] }]] as [string, KubePod[]]]
+      : []
+  })
+  // Two, because they may talk to each other.
+  const running = [...Map.groupBy(networked, flowNameOf)].map(([name, pods]) => [name, pods.slice(0, 2)] as const)
+  return new Map([...planned, ...running])
+}
 
 /** A pod that this selector would select, if the cluster has any pod to copy. */
 export function podFor({ kube }: Facts, namespace: string, selector: LabelSelector): KubePod[] {

@@ -8,10 +8,11 @@ import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { addressesOf, linksOfHost } from '../../cluster/policies/bound-listeners.ts'
 import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../../cluster/policies/checks.ts'
 import { decidersOf, reasonFinder } from '../../cluster/policies/compare.ts'
-import { blocksOf, isAlive } from '../../cluster/policies/ends.ts'
+import { blocksOf, isAlive, rangesOf } from '../../cluster/policies/ends.ts'
 import { ciliumOn, type Enforcer } from '../../cluster/policies/enforcers.ts'
 import { apiServers, externalIpsOf, senderAddress } from '../../cluster/policies/node-addresses.ts'
 import { stranger } from '../../cluster/policies/outside-clients.ts'
+import type { Service } from '../../cluster/policies/translation.ts'
 import { type End, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
 import { servesServices } from '../../cluster/values/datapath.ts'
 import { isNative } from '../../cluster/values/ends.ts'
@@ -32,8 +33,6 @@ export interface Cause {
 
 const protocols: Readonly<Record<string, Flow['protocol']>> = { tcp: 'TCP', udp: 'UDP', sctp: 'SCTP' }
 const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) => `${one.namespace}/${one.name}`))
-
-type Service = Facts['kube']['services'][number]
 
 /** Some pods of a workload. */
 type PodsOf = (workload: string) => readonly KubePod[]
@@ -295,7 +294,7 @@ export function lossFinder(facts: Facts, settings: CiliumSettings, datapath: Dat
   const openOf = connectionFinder(kube, (workload) => [
     ...new Map(alive.get(workload)?.map((pod) => [JSON.stringify(pod.labels), pod])).values(),
   ])
-  const ranges = kube.policies.flatMap(blocksOf).flatMap(({ cidr, except }) => [cidr, ...except])
+  const ranges = rangesOf(kube.policies)
   const isDivided = ({ kind, name }: FlowEnd) =>
     kind === 'network' && ranges.some((one) => one !== name && isInCidr(one, name))
 

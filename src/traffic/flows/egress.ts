@@ -1,6 +1,8 @@
 /** The recorded flows to machines outside the cluster, as paths that a probe can try. Pure. */
+
 import type { KubePod } from '../../access/kube/facts.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
+import { podsByWorkload } from '../../cluster/policies/waiting.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { standInFor } from '../judge/successors.ts'
 import { type EgressPath, egressFrom, mayKnock, reachOf } from '../probes/egress.ts'
@@ -8,7 +10,6 @@ import { pickVaried } from '../probes/pick.ts'
 import { sourcesOf } from '../probes/representatives.ts'
 import { isExcludedStop } from '../probes/spared.ts'
 import type { Flows, RecordedFlow, SeenFlow } from './facts.ts'
-import { podsByWorkload } from './foresee.ts'
 import { flowName } from './names.ts'
 
 /** A pod's owner can call thousands of machines, and those of the internet are somebody else's. */

@@ -6,6 +6,7 @@ import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { afterMove } from '../../cluster/policies/corrections.ts'
+import { podsByWorkload } from '../../cluster/policies/waiting.ts'
 import { servesServices } from '../../cluster/values/datapath.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
@@ -101,32 +102,6 @@ function byPodRange({ client, server }: RecordedFlow, { facts, inventory }: Plan
       }
 }
 
-/** A CronJob between two runs gets a pod as it would make one. */
-export function podsByWorkload(kube: Facts['kube'], { cronJobs }: Flows): Map<string, KubePod[]> {
-  const networked = kube.pods.filter(({ hostNetwork, ip }) => !hostNetwork && ip !== null)
-  const [sample] = networked
-  const planned = Object.entries(cronJobs).flatMap(([workload, labels]): [string, KubePod[]][] => {
-    const [namespace = '', name = ''] = workload.split('/')
-    return sample ? [[workload, [{ ...sample, namespace, name, labels, containerPorts: [] }]]] : []
-  })
-  // Two, because they may talk to each other.
-  const running = [...Map.groupBy(networked, flowNameOf)].map(([name, pods]) => [name, pods.slice(0, 2)] as const)
-  return new Map([...planned, ...running])
-}
-
-/** One pod for each workload that is scaled down, as its controller would make it. */
-function idlePods(kube: Facts['kube'], { controllers = {} }: Flows): Map<string, KubePod[]> {
-  const sample = kube.pods.find(({ hostNetwork, ip }) => !hostNetwork && ip !== null)
-  const present = new Set(kube.pods.filter(({ hostNetwork, ip }) => hostNetwork || ip !== null).map(flowNameOf))
-  return new Map(
-    Object.entries(controllers).flatMap(([workload, { labels, ports }]): [string, KubePod[]][] => {
-      const [namespace = '', name = ''] = workload.split('/')
-      if (sample === undefined || present.has(workload)) return []
-      return [[workload, [{ ...sample, namespace, name, labels, containerPorts: ports }]]]
-    }),
-  )
-}
-
 /** Pods of one node can route through each other over the bridge, and the node has no route that shows it. */
 export function suspectFinder(kube: Facts['kube'], pods: ReadonlyMap<string, readonly KubePod[]>) {
   const routers = kube.pods.filter((pod) => pod.managesNetwork === 'may-route' && !isOfServiceLb(pod))
@@ -154,8 +129,8 @@ export const mayHaveWorked = ({ answered, protocol, server }: RecordedFlow): boo
 export function lossesOf(context: PlanningContext, stages: readonly StageValues[], recorded: Flows): Loss[] {
   const settings = context.inventory.cilium
   const { facts } = afterMove(context.facts, settings)
-  const idle = idlePods(facts.kube, recorded)
-  const pods = new Map([...idle, ...podsByWorkload(facts.kube, recorded)])
+  const pods = podsByWorkload(facts.kube, recorded, recorded.controllers)
+  const idle = new Set(pods.keys()).difference(podsByWorkload(facts.kube, recorded))
   const end = stages.at(-1)?.values ?? {}
   const podsOf = (workload: string) => pods.get(workload) ?? []
   const sets = stages.map((set) => {
@@ -204,12 +179,11 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
       }
       return []
     })
-  const [first] = sets
-  if (first === undefined || recorded.open === undefined) return ofRecording
-
-  const cut = recorded.open.flatMap((flow) => {
-    const cause = first.ofOpen(flow)
-    return cause === null ? [] : { flow, stage: first.set.stage, ...cause }
-  })
+  const cut = sets.slice(0, 1).flatMap(({ set, ofOpen }) =>
+    (recorded.open ?? []).flatMap((flow) => {
+      const cause = ofOpen(flow)
+      return cause === null ? [] : { flow, stage: set.stage, ...cause }
+    }),
+  )
   return [...ofRecording, ...cut]
 }

@@ -17,7 +17,8 @@ export interface Cluster {
   clock: Pick<Clock, 'nowMs'>
 }
 
-export const limits = { timeoutMs: 120_000, maxOutputBytes: 8 * 1024 ** 2 }
+export const reading = { mode: 'read', timeoutMs: 120_000, maxOutputBytes: 8 * 1024 ** 2 } as const
+export const writing = { ...reading, mode: 'write' } as const
 
 const serviceScript = shellFile(import.meta.url, './service.sh')
 
@@ -29,7 +30,7 @@ export async function onService(
   service: 'flows' | 'drops',
 ): Promise<string> {
   const command = script('flows', serviceScript, [what, service])
-  return (await mustRun(nodes.get(node), { ...command, mode: what === 'read' ? 'read' : 'write', ...limits })).stdout
+  return (await mustRun(nodes.get(node), { ...command, ...(what === 'read' ? reading : writing) })).stdout
 }
 
 /** A node that fails stops no other. @returns the results, and why some are missing */

@@ -8,14 +8,9 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { World } from '../../model/steps/world.ts'
 import type { Flows } from './facts.ts'
 import { flowsOf } from './flows.ts'
-import { type Cluster, limits, namingOf, onEach, onService, readTables } from './nodes.ts'
+import { type Cluster, namingOf, onEach, onService, reading, readTables, writing } from './nodes.ts'
 import { askFlows } from './requests.ts'
 import { parseTable } from './table.ts'
-
-const [reading, writing] = [
-  { mode: 'read', ...limits },
-  { mode: 'write', ...limits },
-] as const
 
 /** For a plan that is made some weeks later. */
 const keptMs = 30 * 86_400_000

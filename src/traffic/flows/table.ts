@@ -50,7 +50,7 @@ const [count, address] = [
 ]
 const [namespace, name] = ['[a-z0-9-]{1,63}', '[a-z0-9.-]{1,253}']
 const workload = `${namespace}/${name}`
-const end = `(pod:${workload}|at:${address}|group:(?:${address}|broadcast)|net:${address}/(?:24|48|0)(?::${workload})?)`
+const end = `pod:${workload}|at:${address}|group:(?:${address}|broadcast)|net:${address}/(?:24|48|0)(?::${workload})?`
 const lines = {
   clock: new RegExp(`^clock ${count} ${count} ${count}$`, 'm'),
   record: new RegExp(`^record ${count} ${count} ${count} ${count}$`, 'm'),
@@ -58,7 +58,11 @@ const lines = {
   own: new RegExp(`^own (${address})$`, 'gm'),
   probed: new RegExp(String.raw`^probed (${workload}|-) (\d{1,5})$`, 'gm'),
   flow: new RegExp(
-    String.raw`^flow ${end} ${end} (\d{1,3}(?:v6)?) (\d{1,5}) (?:-|(${address}):(\d{1,5})|!(\w{0,60})(?:@(${address}/\d{1,3}))?) ([01]) ([01]) ${count} ${count}$(?:\nhost (${address})$)?(\nopen$)?`,
+    [
+      String.raw`^flow (?<client>${end}) (?<server>${end}) (?<protocol>\d{1,3})(?<v6>v6)? (?<port>\d{1,5})`,
+      String.raw`(?:-|(?<front>${address}):(?<frontPort>\d{1,5})|!(?<why>\w{0,60})(?:@(?<range>${address}/\d{1,3}))?)`,
+      String.raw`(?<answered>[01]) (?<masqueraded>[01]) (?<first>${count}) (?<last>${count})$(?:\nhost (?<host>${address})$)?(?<open>\nopen$)?`,
+    ].join(' '),
     'gm',
   ),
 }
@@ -78,37 +82,21 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
   // A node without a battery boots in 1970.
   const ms = (seconds?: string) => nowMs + Math.max(-yearS, Math.min(yearS, Number(seconds) - Number(clockS))) * 1000
   const rows = [...text.matchAll(lines.flow)].map(
-    ([
-      ,
-      client = '',
-      server = '',
-      protocol,
-      port,
-      front,
-      frontPort,
-      why,
-      range,
-      answered,
-      masqueraded,
-      first,
-      last,
-      host,
-      open,
-    ]): Row => ({
-      client,
-      server,
-      protocol: Number.parseInt(protocol ?? '', 10),
-      ...(protocol?.endsWith('v6') && { ipv6: true }),
-      port: Number(port),
-      front: front === undefined ? null : { address: front, port: Number(frontPort) },
-      reason: why?.replaceAll('_', ' ').trim() ?? null,
-      ...(range !== undefined && { range }),
-      ...(host !== undefined && isIP(host) !== 0 && { host }),
-      ...(open !== undefined && { isOpen: true }),
-      answered: answered === '1',
-      masqueraded: masqueraded === '1',
-      firstMs: ms(first),
-      lastMs: ms(last),
+    ({ groups: row = {} }): Row => ({
+      client: row.client ?? '',
+      server: row.server ?? '',
+      protocol: Number(row.protocol),
+      ...(row.v6 && { ipv6: true }),
+      port: Number(row.port),
+      front: row.front === undefined ? null : { address: row.front, port: Number(row.frontPort) },
+      reason: row.why?.replaceAll('_', ' ').trim() ?? null,
+      ...(row.range && { range: row.range }),
+      ...(row.host && isIP(row.host) !== 0 && { host: row.host }),
+      ...(row.open && { isOpen: true }),
+      answered: row.answered === '1',
+      masqueraded: row.masqueraded === '1',
+      firstMs: ms(row.first),
+      lastMs: ms(row.last),
     }),
   )
   if (rows.length !== (text.match(/^flow /gm)?.length ?? 0))

@@ -1,9 +1,11 @@
 /** What a node's watcher must know of the plan. Pure. */
+
 import ipaddr from 'ipaddr.js'
-import { blocksOf } from '../../cluster/policies/ends.ts'
+import { rangesOf as writtenRanges } from '../../cluster/policies/ends.ts'
+import { podsByWorkload } from '../../cluster/policies/waiting.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { FlowEnd, RecordedFlow } from './facts.ts'
-import { podsByWorkload, routersOf, suspectFinder } from './foresee.ts'
+import { routersOf, suspectFinder } from './foresee.ts'
 import type { WatchList } from './requests.ts'
 
 export type Planned = Pick<Facts, 'kube' | 'flows'>
@@ -28,9 +30,7 @@ const asWorked = ({ client, server, protocol, ipv6, port, masqueraded }: Recorde
 
 /** In one form, whatever a policy's owner wrote. */
 export const rangesOf = ({ policies }: Facts['kube']): string[] =>
-  policies
-    .flatMap(blocksOf)
-    .flatMap(({ cidr, except }) => [cidr, ...except])
+  writtenRanges(policies)
     .filter((cidr) => !cidr.includes('%') && ipaddr.isValidCIDR(cidr))
     .map((cidr) => ipaddr.parseCIDR(cidr).join('/'))
 

@@ -13,33 +13,27 @@ import { egressOfFlows } from './egress.ts'
 import type { SeenFlow, Traffic } from './facts.ts'
 import { gapsOf, seenFlows } from './flows.ts'
 import { flowName } from './names.ts'
-import { type Cluster, limits, namingOf, onEach, onService, readTables } from './nodes.ts'
+import { type Cluster, namingOf, onEach, onService, readTables, writing } from './nodes.ts'
 import { removeRecorder } from './recorder.ts'
 import { askFlows } from './requests.ts'
 import { isUnaccepted } from './unanswered.ts'
 import { type Planned, watchList } from './watch-list.ts'
 
-const writing = { mode: 'write', ...limits } as const
-
 /** For a run that nobody ends. */
 const longestMs = 90 * 86_400_000
 
-/** A plan of 0.11.3 or earlier has no step that removes the recorder. */
-async function inPlaceOfRecorder<Answer>(cluster: Cluster, node: string, begun: Promise<Answer>): Promise<Answer> {
-  const answer = await begun
-  await removeRecorder(cluster, node)
-  return answer
-}
-
 export async function startWatcher(cluster: Cluster, node: string, kube: KubeFacts, planned: Planned): Promise<void> {
   const request = { naming: namingOf(kube, node), forMs: longestMs, watchList: watchList(planned) }
-  await inPlaceOfRecorder(cluster, node, askFlows(cluster.nodes.get(node), 'watch-flows', request, writing))
+  await askFlows(cluster.nodes.get(node), 'watch-flows', request, writing)
+  // A plan of 0.11.3 or earlier has no step that removes the recorder.
+  await removeRecorder(cluster, node)
 }
 
 /** @returns whether the node had another release's watcher */
 export async function renewWatcher(cluster: Cluster, node: string, planned: Planned): Promise<boolean> {
-  const renewing = askFlows(cluster.nodes.get(node), 'renew-watcher', { watchList: watchList(planned) }, writing)
-  return (await inPlaceOfRecorder(cluster, node, renewing)).isRenewed
+  const answer = await askFlows(cluster.nodes.get(node), 'renew-watcher', { watchList: watchList(planned) }, writing)
+  await removeRecorder(cluster, node)
+  return answer.isRenewed
 }
 
 export async function removeWatcher(cluster: Cluster, node: string): Promise<void> {

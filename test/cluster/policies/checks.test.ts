@@ -14,10 +14,13 @@ eachIsTold([
     'a selector for pods on the host network',
     both(
       pod({ name: 'traefik', hostNetwork: true, owner: null, labels: { app: 'traefik' } }),
-      policy({
-        podSelector: { matchLabels: { app: 'none' } },
-        ingress: [{ from: [{ podSelector: { matchLabels: { app: 'traefik' } } }] }],
-      }),
+      both(
+        pod({ name: 'web', labels: { app: 'web' } }),
+        policy({
+          podSelector: { matchLabels: { app: 'web' } },
+          ingress: [{ from: [{ podSelector: { matchLabels: { app: 'traefik' } } }] }],
+        }),
+      ),
     ),
     'warns',
     /shop\/p selects shop\/traefik/,

@@ -213,10 +213,19 @@ describe('pre-flight', () => {
     expect(findings.filter(({ level }) => level === 'blocks')).toEqual([])
   })
 
-  test('warns of a policy without pods only if the run cannot correct it', () => {
+  test('passes a policy without pods that the run corrects, or whose range has no pod', () => {
     const waiting = (cidr: string) => shop({ podSelector: { matchLabels: { app: 'later' } }, ...from(block(cidr)) })
     expect(told(waiting('10.42.0.0/16'))).toMatchObject([{ level: 'fine' }])
-    expect(told(waiting('10.42.0.200/32'))[0]?.detail).toContain('no pod is selected now by shop/p0')
+    expect(told(waiting('10.42.0.200/32'))).toMatchObject([{ level: 'fine' }])
+  })
+
+  test('warns of a policy without pods that rules out a label which Cilium ignores', () => {
+    const matchExpressions = [{ key: 'statefulset.kubernetes.io/pod-name', operator: 'DoesNotExist' }]
+    const [found] = told(shop({ podSelector: { matchLabels: { app: 'later' }, matchExpressions } }))
+    expect(found).toMatchObject({
+      level: 'warns',
+      detail: expect.stringContaining('no pod is selected now by shop/p0'),
+    })
   })
 })
 
