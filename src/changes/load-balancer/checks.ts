@@ -1,6 +1,7 @@
 import { serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { admitsByAddress, outsideClientsOf } from '../../cluster/policies/outside-clients.ts'
 import { matches } from '../../cluster/policies/verdict.ts'
+import { isNamed, wordsAt } from '../../cluster/values/devices.ts'
 import { isOn } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import { writtenValues } from '../../cluster/values/written.ts'
@@ -70,14 +71,12 @@ function clientsArrive(
   // MetalLB moves the address to another pod's node meanwhile.
   return layout.from === 'MetalLB' && announcers.length > 1
     ? [reached.harms([`address-stays-on-node:${titleOf(service)}`], stuck, remedy)]
-    : [reached.notes(stuck, 'nothing to do: that is so today too')]
+    : []
 }
 
-function outsideNetworks({ from }: Layout, { service, addresses: [address = ''] }: Placed): Finding {
+function outsideNetworks({ service, addresses: [address = ''] }: Placed): Finding {
   const detail = `${titleOf(service)} (${address}) is in no network of the nodes`
   const fix = "make sure that your router asks for that address with ARP on the nodes' network"
-  // MetalLB needs the same of the router.
-  if (from === 'MetalLB') return reached.notes(detail, fix)
   if (address === '' || service.addresses.every((one) => one === address)) return reached.warns(detail, fix)
   return reached.harms(
     [`address-unreachable:${titleOf(service)}`],
@@ -87,8 +86,6 @@ function outsideNetworks({ from }: Layout, { service, addresses: [address = ''] 
 }
 
 function announcersFit(facts: Facts, layout: Layout, { devices, mode }: Settings): Finding[] {
-  const isDevice = (name: string) =>
-    devices.some((one) => (one.endsWith('+') ? name.startsWith(one.slice(0, -1)) : one === name))
   const found = layout.placed.flatMap((one): Finding[] => {
     const policies = policiesFor(one, layout.policies)
     const [address = ''] = one.addresses
@@ -101,7 +98,7 @@ function announcersFit(facts: Facts, layout: Layout, { devices, mode }: Settings
       .flatMap(({ name }) => facts.nodes[name]?.network.links ?? [])
       .filter(({ addresses }) => addresses.some((network) => isInCidr(address, network)))
       .map(({ name }) => name)
-    const foreign = [...new Set(interfaces)].filter((name) => !isDevice(name))
+    const foreign = [...new Set(interfaces)].filter((name) => devices.length > 0 && !isNamed(name, devices))
     return [
       ...ifAny(foreign, (listed) =>
         reached.blocks(
@@ -109,7 +106,8 @@ function announcersFit(facts: Facts, layout: Layout, { devices, mode }: Settings
           `add ${listed} to devices in your values, or to cilium.devices in the inventory`,
         ),
       ),
-      ...(interfaces.length > 0 ? [] : [outsideNetworks(layout, one)]),
+      // MetalLB needs the same of the router.
+      ...(interfaces.length > 0 || layout.from === 'MetalLB' ? [] : [outsideNetworks(one)]),
       ...clientsArrive(
         facts,
         layout,
@@ -119,7 +117,7 @@ function announcersFit(facts: Facts, layout: Layout, { devices, mode }: Settings
       ),
     ]
   })
-  return found.length > 0 ? found : [reached.fine('each address is in the network of an interface that Cilium uses')]
+  return found.length > 0 ? found : [reached.fine('no obstacle is known')]
 }
 
 function nobodyElse({ pools, policies }: Balancers): Finding[] {
@@ -135,27 +133,20 @@ function nobodyElse({ pools, policies }: Balancers): Finding[] {
 /** Of Cilium: as the person's values will set them, or as they are. */
 interface Settings {
   isIpamOn: boolean
+  /** Empty: every interface with an address. */
   devices: readonly string[]
   /** `loadBalancer.mode` */
   mode: string
 }
 
-const namesIn = (value: unknown): string[] =>
-  String(value ?? '')
-    .split(/[\s,]+/)
-    .filter(Boolean)
-
 const wantsAnnouncements = (inventory: Inventory): boolean =>
   isOn(writtenValues(inventory.cilium), 'l2announcements.enabled')
-
-/** Without the setting, Cilium takes every interface with an address. */
-const allDevices = '+'
 
 function wantedSettings(inventory: Inventory): Settings {
   const { enableLBIPAM, defaultLBServiceIPAM, devices } = writtenValues(inventory.cilium)
   return {
     isIpamOn: enableLBIPAM !== false && (defaultLBServiceIPAM ?? 'lbipam') === 'lbipam',
-    devices: namesIn((devices ?? inventory.cilium.devices) || allDevices),
+    devices: wordsAt({ devices: devices ?? inventory.cilium.devices }, 'devices'),
     mode: String(valueAt(writtenValues(inventory.cilium), 'loadBalancer.mode') ?? 'snat'),
   }
 }
@@ -164,7 +155,7 @@ function presentSettings({ kube }: Facts): Settings {
   const config = kube.cilium.config ?? {}
   return {
     isIpamOn: config['enable-lb-ipam'] !== 'false' && (config['default-lb-service-ipam'] ?? 'lbipam') === 'lbipam',
-    devices: namesIn(config.devices || allDevices),
+    devices: wordsAt(config, 'devices'),
     mode: config['bpf-lb-mode'] ?? 'snat',
   }
 }

@@ -1,7 +1,9 @@
 /** Programs that installed MetalLB, and would switch it on again. */
+
 import { parse } from 'node:path'
 import type { KubeObject } from '../../access/kube/api.ts'
 import { isApplicationOf, managersOf } from '../../access/kube/managed-by.ts'
+import { managerText } from '../../cluster/cilium/standing-checks.ts'
 import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { addonOf, skipOf } from '../../cluster/k3s/manifests.ts'
 import { appliedBy } from '../../cluster/k3s/start-effects.ts'
@@ -22,8 +24,6 @@ export function keepersOf(objects: readonly KubeObject[]): Keeper[] {
   const found = objects.flatMap((object) => keeperOf(object) ?? [])
   return [...new Map(found.map((one) => [`${one.kind} ${titleOf(one)}`, one])).values()]
 }
-
-const afterwards = 'After the run, once you need no rollback'
 
 /** What to do so that MetalLB stays off for good. */
 export function removalOf({ kind, namespace, name }: Keeper): string {
@@ -47,57 +47,35 @@ const isDisabled = ({ k3s }: NodeFacts, path: string): boolean =>
 function judged(facts: Facts, keeper: Keeper): Finding[] {
   const { kube, obstacles } = facts
   const { kind, namespace, name } = keeper
-  const later = `${afterwards}: ${removalOf(keeper)}`
-  const twice = 'would switch MetalLB on again, and every address would be announced twice'
-  if (kind === 'MetalLB')
-    return [
-      staysOffCheck.blocks(
-        `MetalLB's operator ${twice}`,
-        `delete the operator's Deployment, and keep the MetalLB object ${name}`,
-      ),
-    ]
+  const what = kind === 'MetalLB' ? "MetalLB's operator" : managerText({ kind, namespace, name })
+  const twice = `${what} would switch MetalLB on again, and every address would be announced twice`
+  const later = `After the run, once you need no rollback: ${removalOf(keeper)}`
+  const active = (pause: string) => [staysOffCheck.blocks(twice, `before the run: ${pause}. ${later}`)]
+  const paused = [staysOffCheck.warns(`when it is applied next, ${twice}`, later)]
+  if (kind === 'MetalLB') return active(`delete the operator's Deployment, and keep the MetalLB object ${name}`)
   if (kind === 'Kustomization' || kind === 'HelmRelease') {
     const object = kube.flux.find((one) => one.kind === kind && titleOf(one) === titleOf(keeper))
-    const what = `Flux's ${kind} ${titleOf(keeper)}`
     if (object === undefined) return []
     // At its end, a run resumes what it has suspended itself.
-    if (object.suspended && !object.ours)
-      return [staysOffCheck.warns(`${what} is suspended. Once resumed, it ${twice}`, later)]
-    return [
-      staysOffCheck.blocks(
-        `${what} ${twice}`,
-        `before the run: flux suspend ${kind.toLowerCase()} ${name} -n ${namespace}. ${later}`,
-      ),
-    ]
+    return object.suspended && !object.ours
+      ? paused
+      : active(`flux suspend ${kind.toLowerCase()} ${name} -n ${namespace}`)
   }
   if (kind === 'Application') {
-    const syncing = obstacles?.argo.find((one) => isApplicationOf(keeper, one))
-    const what = `Argo CD's Application ${name}`
+    const unread = `migrate could not read whether ${what} syncs by itself`
     if (obstacles === undefined || obstacles.unread.Application !== undefined)
-      return [
-        staysOffCheck.unknown(
-          `migrate could not read whether ${what} syncs by itself`,
-          'plan again when Applications can be read',
-        ),
-      ]
-    return [
-      syncing === undefined
-        ? staysOffCheck.warns(`if you sync ${what} or apply its manifests, that ${twice}`, later)
-        : staysOffCheck.blocks(
-            `${what} syncs by itself. It ${twice}`,
-            `before the run: remove syncPolicy.automated from the Application, in Git if the Application comes from there. ${later}`,
-          ),
-    ]
+      return [staysOffCheck.unknown(unread, 'plan again when Applications can be read')]
+    return obstacles.argo.some((one) => isApplicationOf(keeper, one))
+      ? active('remove syncPolicy.automated from the Application, in Git if the Application comes from there')
+      : paused
   }
   // Also for a HelmChart of K3s: a start of K3s that leaves it as it is upgrades nothing.
-  if (kind === 'Helm')
-    return [staysOffCheck.warns(`an upgrade of the Helm release ${titleOf(keeper)} can switch MetalLB on again`, later)]
+  if (kind === 'Helm') return paused
   // Nobody has to apply a manifest of K3s: each start of K3s does.
   const path = serversOf(facts)
     .flatMap((server) => appliedBy(server).filter((one) => !isDisabled(server, one)))
     .find((one) => addonOf(one) === name)
-  if (path === undefined)
-    return [staysOffCheck.warns(`if K3s applies its manifest ${name} again, that can switch MetalLB on`, later)]
+  if (path === undefined) return paused
   return [
     staysOffCheck.harms(
       [`manifest-applied:${path}`],

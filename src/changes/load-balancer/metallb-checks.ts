@@ -115,20 +115,11 @@ export function differences({ pools }: MetalLb, layout: Layout): Finding[] {
     matchExpressions.flatMap(({ key, values }) => (key === marks.pool.key ? values : [])),
   )
   const open = named(({ name }) => !byLabel.includes(name))
-  const asking = layout.placed.filter(
-    ({ service }) => service.asksForAddress || service.asksForPool || service.sharedAs !== null,
-  )
   return [
     ...ifAny([...new Set(byLabel)], (listed) =>
       alike.warns(
         `Cilium assigns addresses from these pools only to Services that have a label: ${listed}`,
         `give new Services the label ${marks.pool.key}=POOL`,
-      ),
-    ),
-    ...ifAny(titles(asking), (listed) =>
-      alike.notes(
-        `Cilium does not read MetalLB's annotations, so the run adds Cilium's to ${listed}`,
-        'after the run, add these annotations to your manifests too. The run lists them',
       ),
     ),
     ...ifAny(titles(classless(layout).filter((one) => one.marks.announce !== undefined)), (listed) =>

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import type { KindRef, KubeApi, KubeObject } from '../../access/kube/api.ts'
-import { KubeError } from '../../access/kube/errors.ts'
 import { list, selectorSchema } from '../../access/kube/policy-spec.ts'
+import { listOf } from '../../access/kube/read.ts'
 import { FailedError } from '../../base/errors.ts'
 import type { Advertisement, BalancedService, Balancers, MetalLb, MetalLbPool } from './facts.ts'
 import { keepersOf } from './keepers.ts'
@@ -9,6 +9,7 @@ import { ciliumOperator, cleanupFinalizer, kinds, markNames, marks, titleOf, wri
 import { formerOf, isOff } from './switched.ts'
 
 const text = z.string().nullish()
+const anyObject = z.custom<KubeObject>()
 const texts = list(z.string())
 const selectors = list(selectorSchema)
 
@@ -62,14 +63,7 @@ function parsed<Schema extends z.ZodType>(
 }
 
 /** A kind that the cluster does not have is empty. */
-async function listed(api: KubeApi, kind: KindRef, namespace?: string): Promise<KubeObject[]> {
-  try {
-    return await api.list(kind, namespace === undefined ? {} : { namespace })
-  } catch (error) {
-    if (error instanceof KubeError && error.status === 404) return []
-    throw error
-  }
-}
+const listed = (api: KubeApi, kind: KindRef, namespace?: string) => listOf(api, kind, anyObject, namespace)
 
 export async function readServices(api: KubeApi): Promise<BalancedService[]> {
   return (await api.list(kinds.service)).flatMap((object) => {

@@ -3,7 +3,7 @@ import { isInstalledByRun } from '../../cluster/cilium/health.ts'
 import {
   bestRelease,
   reportsInKnownFormat,
-  testedKubernetes,
+  seriesOf,
   testsKubernetes,
   versionsOf,
 } from '../../cluster/cilium/releases.ts'
@@ -184,7 +184,7 @@ export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding[
   const { version } = cilium
   const { kube } = facts
   const kubernetes = semver.coerce(kube.version)
-  const tested = testedKubernetes(version)
+  const tested = seriesOf(version)?.kubernetes
   const tryIt = 'first test this combination on a practice cluster: migrate lab up --k3s like -i INVENTORY'
   const understood = agentsUnderstood(version)
   if (understood.level !== 'fine') return [understood]

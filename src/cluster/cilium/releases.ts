@@ -41,8 +41,6 @@ export function isKernelEnough(kernel: string, version: string): boolean {
   return semver.gte(semver.coerce(kernel) ?? '0.0.0', least) || (rhel !== undefined && rhelBuild >= rhel.build)
 }
 
-export const testedKubernetes = (version: string): Series['kubernetes'] | undefined => seriesOf(version)?.kubernetes
-
 /** As the cluster reports them, such as `v1.34.10+k3s1` and `6.8.0-45-generic`. */
 export interface ClusterVersions {
   kubernetes: string | null

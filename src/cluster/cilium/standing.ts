@@ -41,8 +41,6 @@ export interface Standing {
   cilium: {
     /** Of the agents that run. null: not known. */
     version: string | null
-    /** null: it has no release of helm. */
-    installedBy: 'helm-chart-object' | 'helm' | null
     /** The tool that would write it again. */
     manager: Manager | null
   } | null
@@ -117,7 +115,6 @@ function ciliumOf(facts: Facts): Standing['cilium'] {
   const named = kube.flux.find(({ kind, name }) => kind === 'HelmRelease' && name === 'cilium')
   return {
     version: installation?.agentVersion ?? chartVersionOf(facts),
-    installedBy: chart?.by ?? null,
     manager:
       installation?.manager ?? (named ? { kind: 'HelmRelease', namespace: named.namespace, name: named.name } : null),
   }

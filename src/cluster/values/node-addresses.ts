@@ -96,28 +96,16 @@ function judged(facts: Facts, release: Release, fix: string): Finding[] {
   const { version, values } = release
   if (!dropsOtherPorts(version)) return []
   const say = (what: string) => `${theFault(version)}. ${what}`
-  if (!claimsAddresses(values))
-    return [
-      noKnownBug.fine(
-        say(
-          `defaultLBServiceIPAM: ${valueAt(values, 'defaultLBServiceIPAM')} avoids that. Keep it while ServiceLB runs`,
-        ),
-      ),
-    ]
-  if (argsOf(values).includes(sparesNodes)) return [noKnownBug.fine(say(`The agents' ${sparesNodes} avoids that`))]
+  if (!claimsAddresses(values) || argsOf(values).includes(sparesNodes))
+    return [noKnownBug.fine(say('The values avoid that. Keep them while ServiceLB runs'))]
   const services = firstFew(servicesAtNodes(facts))
-  if (services === '')
+  if (services === '') {
     // Where Cilium gives out the addresses and ServiceLB is off, the value would take them away.
-    return serviceLbRuns(facts) || 'defaultLBServiceIPAM' in protectingValues(facts, release)
-      ? [
-          noKnownBug.warns(
-            say(
-              "No Service has such an address now. The first Service with a node's address would cut pods off from the nodes",
-            ),
-            fix,
-          ),
-        ]
-      : [noKnownBug.fine(say("ServiceLB is off, and no Service has a node's address"))]
+    const isExposed = serviceLbRuns(facts) || 'defaultLBServiceIPAM' in protectingValues(facts, release)
+    const later =
+      "No Service has such an address now. The first Service with a node's address would cut pods off from the nodes"
+    return [isExposed ? noKnownBug.warns(say(later), fix) : noKnownBug.fine(say("No Service has a node's address"))]
+  }
   const [isNow, what] = harm(facts, release, services)
   return [noKnownBug[isNow ? 'blocks' : 'warns'](say(`${what}, unless defaultLBServiceIPAM is none`), fix)]
 }

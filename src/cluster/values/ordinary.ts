@@ -1,12 +1,14 @@
 /** The values with which a move ends if no stage restarts the agents after it: those of an ordinary Cilium on this cluster. Pure. */
+
 import { z } from 'zod'
 import { parseYaml } from '../../base/yaml-text.ts'
-import type { Plan } from '../../engine/model.ts'
+import type { Plan, PlannedStep } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { stageOf } from '../cilium/health.ts'
 import { deviceValues } from './device-values.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
+import { withNeeded } from './needs.ts'
 import { noEnvoyCheck, relayDomain } from './of-parts.ts'
 import { differences, isOn, isUnder, taken, type Values, withValue } from './paths.ts'
 import { withLastingLink } from './portmap-link.ts'
@@ -69,20 +71,18 @@ export function ordinaryValues({ inventory, facts }: PlanningContext): Values {
   ]
   const rest = needless.reduce((values, path) => withValue(values, path, undefined), moving)
   const plain = mergeValues(rest, ownValuesOfMove(cilium))
-  const fitted = deviceValues(facts, cilium, moving, plain).reduce(
-    (values, { path, value }) => withValue(values, path, value),
-    plain,
-  )
+  const fitted = withNeeded(plain, deviceValues(facts, cilium, moving, plain))
   return usesPortmap(facts, inventory) ? withLastingLink(fitted, facts) : fitted
 }
 
-const installed = z.object({ after: z.object({ values: z.string() }) })
+const valuesSet = z.object({ after: z.object({ values: z.string() }) })
+
+/** The values that the first of these steps of a plan sets. */
+export const valuesSetBy = (steps: readonly PlannedStep[], ...ids: string[]): string | undefined =>
+  valuesSet.safeParse(steps.find(({ stepId }) => ids.includes(stepId))?.tasks[0]?.change).data?.after.values
 
 /** The values with which a plan ends the move. */
-function plannedEnd({ steps }: Plan): string | undefined {
-  const last = steps.find(({ stepId }) => stepId === 'cilium-alone' || stepId === 'policies-on')
-  return installed.safeParse(last?.tasks[0]?.change).data?.after.values
-}
+const plannedEnd = ({ steps }: Plan): string | undefined => valuesSetBy(steps, 'cilium-alone', 'policies-on')
 
 function plansOrdinaryEnd(plan: Plan): boolean {
   const values = plannedEnd(plan)

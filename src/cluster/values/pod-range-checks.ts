@@ -39,21 +39,11 @@ const sameRangeCheck = about('pod-range-same', "cilium.podCidr is Cilium's pod r
 /** A move would write its own IPAM mode into the release, and cut off every pod. */
 function otherRangeInstalled(facts: Facts, isKept: boolean): Finding[] {
   const pool = installedPool(facts)
-  if (isKept && pool !== undefined)
-    return [
-      sameRangeCheck.blocks(
-        `Cilium runs with a range of its own, ${pool}`,
-        `set cilium.podCidr in the inventory to ${pool}`,
-      ),
-    ]
-  if (!isKept && isOnK3sRange(facts))
-    return [
-      sameRangeCheck.blocks(
-        `Cilium runs on K3s' range, ${k3sPodRange(facts)}`,
-        'set cilium.podCidr in the inventory to keep',
-      ),
-    ]
-  return []
+  const differs = (runs: string, podCidr: string) => [
+    sameRangeCheck.blocks(`Cilium runs ${runs}`, `set cilium.podCidr in the inventory to ${podCidr}`),
+  ]
+  if (isKept) return pool === undefined ? [] : differs(`with a range of its own, ${pool}`, pool)
+  return isOnK3sRange(facts) ? differs(`on K3s' range, ${k3sPodRange(facts)}`, 'keep') : []
 }
 
 function overlaps({ name, k3s, network }: NodeFacts, podCidr: string, k3sRange: string): Finding[] {
@@ -115,10 +105,7 @@ function destination(route: string): string | null {
   return ipaddr.isValidCIDR(word) ? word : `${word}/${ipaddr.parse(word).kind() === 'ipv4' ? 32 : 128}`
 }
 
-function overlap(a: string, b: string): boolean {
-  const [left, right] = [ipaddr.parseCIDR(a), ipaddr.parseCIDR(b)]
-  return left[0].kind() === right[0].kind() && left[0].match(right[0], Math.min(left[1], right[1]))
-}
+const overlap = (a: string, b: string): boolean => isInCidr(a, b) || isInCidr(b, a)
 
 function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], beside: boolean): Finding[] {
   const { tunnelPort } = cilium

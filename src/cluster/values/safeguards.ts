@@ -8,7 +8,7 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { protectingValues } from './node-addresses.ts'
 import { noEnvoyCheck, relayDomain } from './of-parts.ts'
-import { isOn, withValue } from './paths.ts'
+import { isOn, type Values, withValue } from './paths.ts'
 import { linkOf, otherInitContainers } from './portmap-link.ts'
 import { serviceTopology, topologyValues } from './topology.ts'
 import { valueAt } from './value-checks.ts'
@@ -17,8 +17,6 @@ import { valueAt } from './value-checks.ts'
  * Kubernetes ends no namespace while an aggregated API is down, and K3s' Job would wait five minutes for
  * cilium-secrets. The chart of 1.17 can't annotate it. Doing without it would let the agents read every Secret.
  */
-
-type Values = Record<string, unknown>
 
 /** With it, helm neither deletes the namespace cilium-secrets nor waits for that. */
 export const keptByHelm = { 'helm.sh/resource-policy': 'keep', 'cni-migrate.io/deleted-by': 'migrate' }

@@ -1,7 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
+import { keepingLast } from '../../base/cached.ts'
 import { InputError } from '../../base/errors.ts'
 import { parseYaml, yamlText } from '../../base/yaml-text.ts'
 import type { Inventory } from '../../inventory/schema.ts'
+import { merged } from '../../inventory/values-file/wanted.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { admittedLabel, stageAnnotation } from '../cilium/labels.ts'
 import { flannelNetwork } from '../flannel/names.ts'
@@ -12,10 +14,11 @@ import { canServeWith, mtuToKeep, servingDevices, withVlansKept } from './device
 import { ownValuesOfMove } from './from-the-start.ts'
 import { likeFlannel, nativeRanges } from './like-flannel.ts'
 import { withPartsFitted } from './of-parts.ts'
-import { withValue } from './paths.ts'
+import { type Values, withValue } from './paths.ts'
 import { withPortmapLink } from './portmap-link.ts'
 import type { ServiceValues } from './routing-values.ts'
 import { safeguards } from './safeguards.ts'
+import { valueAt } from './value-checks.ts'
 
 /*
  * The values of a move follow Cilium's migration guide. Until pods move, cni.customConf keeps new ones on flannel, and
@@ -50,17 +53,8 @@ export type CiliumStage = 'beside' | 'node-by-node' | 'trial' | 'carrying' | 'au
  */
 export type PoliciesMeanwhile = 'open' | 'closed'
 
-type Values = { [key: string]: unknown }
-
-export function mergeValues(base: Values, over: Values): Values {
-  const result: Values = { ...base }
-  for (const [key, value] of Object.entries(over)) {
-    const before = result[key]
-    const both = [before, value].every((v) => typeof v === 'object' && v !== null && !Array.isArray(v))
-    result[key] = both ? mergeValues(before as Values, value as Values) : value
-  }
-  return result
-}
+/** For values that are not known to be JSON. */
+export const mergeValues = merged as (base: Values, over: Values) => Values
 
 /**
  * The network interfaces between the nodes. Left to itself, Cilium would also use flannel.1 with its
@@ -87,17 +81,11 @@ const uplinkNames = (devices: readonly Device[]): string[] => [...new Set(device
  */
 export function usesPortmap({ kube }: Pick<Facts, 'kube'>, { cilium }: Inventory): boolean {
   const { chart } = kube.cilium
-  if (chart === null) return !cilium.kubeProxyReplacement
-  const known = chained.get(chart.values)
-  if (known !== undefined) return known
-  const values = parseYaml(chart.values) as { cni?: { chainingMode?: unknown } } | null
-  const isChained = values?.cni?.chainingMode === 'portmap'
-  chained.set(chart.values, isChained)
-  return isChained
+  return chart === null ? !cilium.kubeProxyReplacement : isChained(chart.values)
 }
 
-/** By the text of the values, because a plan asks for every node. */
-const chained = new Map<string, boolean>()
+/** A plan asks for every node. */
+const isChained = keepingLast((values: string) => valueAt(parseYaml(values), 'cni.chainingMode') === 'portmap')
 
 /** The CNI directories that K3s uses with flannel. Pre-flight has checked that they are the same on every node. */
 function k3sCniDirs({ nodes }: Facts): { confPath?: string; binPath?: string } {

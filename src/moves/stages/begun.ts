@@ -2,18 +2,13 @@
  * Reads the stages of a run from its stored plan. A later release may divide the same values into other stages, and the run must
  * go on with those that were approved.
  */
-import { z } from 'zod'
+
 import { parseYaml } from '../../base/yaml-text.ts'
+import { valuesSetBy } from '../../cluster/values/ordinary.ts'
 import type { Values } from '../../cluster/values/paths.ts'
 import type { Plan, PlannedStep } from '../../engine/model.ts'
 import { isOfStage, stageOf } from '../../model/earlier-releases/stages.ts'
 import type { Stage } from './stage.ts'
-
-const valuesSet = z.object({ after: z.object({ values: z.string() }) })
-
-/** The values that a step of a plan sets. */
-export const valuesSetBy = (steps: readonly PlannedStep[], stepId: string): string | undefined =>
-  valuesSet.safeParse(steps.find((one) => one.stepId === stepId)?.tasks[0]?.change).data?.after.values
 
 function stageIn(id: string, steps: readonly PlannedStep[], before: Values, restarted: string | undefined): Stage {
   const step = (stepId: string) => steps.find((one) => one.stepId === stepId)

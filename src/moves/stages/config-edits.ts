@@ -9,11 +9,14 @@ import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 
 export const droppedCheck = about('values-dropped', 'the installed values stay, unless your file changes them')
 
-/** @param rendering of the values that helm will get. Absent: the chart was not asked */
-export function configEditsKept({ kube }: Facts, rendering?: Rendering): Finding[] {
+/**
+ * @param rendering of the values that helm will get. Absent: the chart was not asked
+ * @param counts which of the edited keys are judged
+ */
+export function configEditsKept({ kube }: Facts, rendering?: Rendering, counts = (_key: string) => true): Finding[] {
   // migrate patches the keys of the routing itself, and compares them with the release.
   const kept = [...Object.keys(routingConfig('')), ...(rendering?.keptEdits ?? [])]
-  const lost = (kube.cilium.editedKeys ?? []).filter((key) => !kept.includes(key))
+  const lost = (kube.cilium.editedKeys ?? []).filter((key) => counts(key) && !kept.includes(key))
   if (lost.length === 0) return []
   const names = lost.map((key) => `cilium-config/${key}`)
   return [
@@ -31,11 +34,8 @@ export function configEditsKept({ kube }: Facts, rendering?: Rendering): Finding
 const ofRouting = ['tunnel', 'tunnel-protocol', 'tunnel-port', 'ipv6-native-routing-cidr']
 
 /** For cilium-revert-to-vxlan, which is there to undo edits of the routing. */
-export function otherConfigEditsKept(facts: Facts): Finding[] {
-  const { cilium } = facts.kube
-  const editedKeys = cilium.editedKeys?.filter((key) => !ofRouting.includes(key)) ?? []
-  return configEditsKept({ ...facts, kube: { ...facts.kube, cilium: { ...cilium, editedKeys } } })
-}
+export const otherConfigEditsKept = (facts: Facts): Finding[] =>
+  configEditsKept(facts, undefined, (key) => !ofRouting.includes(key))
 
 /** The plan has judged the others. */
 export function newConfigEditsKept({ kube: planned }: Facts, now: Facts): Finding[] {
@@ -44,6 +44,5 @@ export function newConfigEditsKept({ kube: planned }: Facts, now: Facts): Findin
     isMark(cilium.config?.[key])
       ? !planned.cilium.editedKeys?.includes(key)
       : cilium.config?.[key] !== planned.cilium.config?.[key]
-  const editedKeys = cilium.editedKeys?.filter(isNew) ?? []
-  return configEditsKept({ ...now, kube: { ...now.kube, cilium: { ...cilium, editedKeys } } })
+  return configEditsKept(now, undefined, isNew)
 }

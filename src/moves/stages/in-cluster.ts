@@ -1,5 +1,7 @@
 /** Whether a node reaches an address or a name only while Cilium runs. Pure. */
+
 import ipaddr from 'ipaddr.js'
+import { podsBehind } from '../../access/kube/services.ts'
 import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
 import { clusterDomain } from '../../cluster/k3s/service-flags.ts'
 import { isLoopback } from '../../inventory/schema.ts'
@@ -21,13 +23,8 @@ function serviceAt(facts: Facts, address: string, port: number): Facts['kube']['
 }
 
 /** Whether all that answers for the Service runs without Cilium: the API, or pods in the hosts' network. */
-function isBehindHosts({ kube }: Facts, { namespace, selector }: Facts['kube']['services'][number]): boolean {
-  const labels = Object.entries(selector ?? {})
-  const pods = kube.pods.filter(
-    (pod) => pod.namespace === namespace && labels.every(([key, value]) => pod.labels[key] === value),
-  )
-  return labels.length === 0 || pods.some(({ hostNetwork }) => hostNetwork)
-}
+const isBehindHosts = ({ kube }: Facts, service: Facts['kube']['services'][number]): boolean =>
+  Object.keys(service.selector).length === 0 || podsBehind(kube.pods, service).some(({ hostNetwork }) => hostNetwork)
 
 function addressNeeds(context: PlanningContext, address: string, port: number, hasKubeProxy: boolean): string | null {
   const { facts, inventory } = context
