@@ -6,7 +6,7 @@ import { Connector } from './ssh/connector.ts'
 import { type CommandLog, logged } from './ssh/logging.ts'
 import type { Awaited, Node, Nodes } from './ssh/node.ts'
 import { describeCommand } from './ssh/run.ts'
-import type { Redactor, Secrets } from './ssh/secrets.ts'
+import { maskingAnswers, type Redactor, type Secrets } from './ssh/secrets.ts'
 import type { SshHost } from './ssh/settings.ts'
 import { type OperatorEnvironment, operatorEnvironment, resolveEndpoint } from './ssh/ssh-config.ts'
 import { SshNode } from './ssh/ssh-node.ts'
@@ -22,13 +22,16 @@ interface OpenNodesOptions {
   log?: CommandLog
   /** Default: this process's own. */
   environment?: OperatorEnvironment
-  /** Gets each note of an endpoint once, and hears when the nodes' program is built. */
+  /** Hears how the nodes are reached, where that is unusual, and when the nodes' program is built. */
   note?: (message: string) => void
   /** Hears of commands that take long. */
   onAwaited?: ((awaited: Awaited) => void) | undefined
   /** Hears how far uploads are that take long. */
   onUpload?: (awaited: Awaited) => void
 }
+
+const withoutSsh =
+  'this machine has no ssh program, so your ssh configuration was not read: only the SSH settings of the inventory are used'
 
 /** All nodes of an inventory. Each connects when it is first used. */
 export function openNodes(inventory: { nodes: readonly SshHost[] }, options: OpenNodesOptions): Nodes {
@@ -38,18 +41,19 @@ export function openNodes(inventory: { nodes: readonly SshHost[] }, options: Ope
     if (!noted.has(note)) options.note?.(note)
     noted.add(note)
   }
-  const connector = new Connector(options.secrets, options.redactor, { note: options.note ?? (() => {}), noteOnce })
+  const secrets = maskingAnswers(options.secrets, options.redactor)
+  const connector = new Connector(secrets, { note: options.note ?? (() => {}), noteOnce })
   const onAwaited = (awaited: Awaited) => {
     // Masked before it is cut, because half a secret is not recognised.
     const what = options.redactor.mask(awaited.what).replace(/\s+/g, ' ')
     options.onAwaited?.({ ...awaited, what: what.length > 60 ? `${what.slice(0, 59)}…` : what })
   }
-  const passwords = new SudoPasswords(options.secrets, options.redactor)
+  const passwords = new SudoPasswords(secrets)
   const shared = { connector, passwords, uplink: new Uplink(options.onUpload ?? (() => {})), onAwaited }
   const machines = inventory.nodes.map((node) => {
     const resolve = async () => {
       const endpoint = await resolveEndpoint(node, environment)
-      for (const note of endpoint.notes) noteOnce(note)
+      if (endpoint.own === undefined) noteOnce(withoutSsh)
       return endpoint
     }
     return new SshNode(node.name, resolve, shared)

@@ -1,7 +1,9 @@
+import { once, setMaxListeners } from 'node:events'
 import { mkdtempDisposable, writeFile } from 'node:fs/promises'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { addAbortSignal } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { stringify } from 'yaml'
 import type { Node } from '../ssh/node.ts'
@@ -21,37 +23,20 @@ export async function withKubeconfig<T>(
   const { stream, credentials } = await api.open()
   stream.destroy()
   await using folder = await mkdtempDisposable(join(tmpdir(), 'migrate-kube-'))
-  await using forward = await listen(api)
+  const over = new AbortController()
+  setMaxListeners(0, over.signal)
+  // If no server answers, the client sees a closed connection.
+  await using forward = createServer((socket) => carry(api, socket, over.signal).catch(() => socket.destroy()))
+  // The server closes only when its connections have ended.
+  using _connections = { [Symbol.dispose]: () => over.abort() }
+  await once(forward.listen(0, '127.0.0.1'), 'listening')
   const file = join(folder.path, 'config')
-  await writeFile(file, kubeconfig(forward.port, credentials), { mode: 0o600, flag: 'wx' })
+  await writeFile(file, kubeconfig((forward.address() as AddressInfo).port, credentials), { mode: 0o600, flag: 'wx' })
   return await work(file)
 }
 
-/** A port on 127.0.0.1, chosen by the kernel. */
-async function listen(api: Route): Promise<AsyncDisposable & { port: number }> {
-  const open = new Set<Socket>()
-  const server = createServer((socket) => {
-    open.add(socket)
-    socket.once('close', () => open.delete(socket))
-    // If no server answers, the client sees a closed connection.
-    carry(api, socket).catch(() => socket.destroy())
-  })
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject)
-    server.listen(0, '127.0.0.1', resolve)
-  })
-  return {
-    port: (server.address() as AddressInfo).port,
-    async [Symbol.asyncDispose]() {
-      const closed = new Promise((resolve) => server.close(resolve))
-      for (const socket of open) socket.destroy()
-      await closed
-    },
-  }
-}
-
-async function carry(api: Route, socket: Socket): Promise<void> {
-  socket.on('error', () => {})
+async function carry(api: Route, socket: Socket, over: AbortSignal): Promise<void> {
+  addAbortSignal(over, socket).on('error', () => {})
   const { stream } = await api.open()
   await Promise.all([pipeline(socket, stream), pipeline(stream, socket)])
 }

@@ -4,7 +4,6 @@ import { FailedError, messageOf } from '../../base/errors.ts'
 import type { Carrier, Channel, RawOutcome } from './carrier.ts'
 import { UnreachableError } from './errors.ts'
 import { takePlace } from './limiter.ts'
-import type { Ending } from './node.ts'
 
 // Of 400 short commands, sshd refused none with 4 at once, three with 6, and 159 with 10 (measured with OpenSSH 9.2).
 
@@ -68,21 +67,18 @@ export class Connection {
   async exec(line: string, stdin: Uint8Array | Readable | undefined, limits: ExecLimits): Promise<RawOutcome> {
     const release = await takePlace(limits.isUrgent ? this.urgentSessions : this.sessions, leftMs(limits))
     if (!release) return neverSent('timed out while it waited for a free SSH session')
-    try {
-      const opened = await this.open(line, limits)
-      if ('kind' in opened) {
-        release()
-        return opened
-      }
-      // A command that hangs keeps its session, and so its place.
-      opened.closed.then(release, release)
-      if (stdin instanceof Readable) stdin.pipe(opened.channel.stdin)
-      else opened.channel.stdin.end(stdin)
-      return await opened.outcome
-    } catch (error) {
+    const opened = await this.open(line, limits)
+    if ('kind' in opened) {
       release()
-      throw error
+      return opened
     }
+    // A command that hangs keeps its session, and so its place.
+    void opened.closed.then(release)
+    if (stdin instanceof Readable) stdin.pipe(opened.channel.stdin)
+    else opened.channel.stdin.end(stdin)
+    const outcome = await opened.outcome
+    if (outcome instanceof Error) throw outcome
+    return outcome
   }
 
   /** Opens a session and starts the command in it. Tries again while the server refuses more sessions. */
@@ -96,117 +92,100 @@ export class Connection {
     }
   }
 
-  private openOnce(line: string, limits: ExecLimits): Promise<RawOutcome | Session | { refused: string }> {
-    return new Promise((resolve) => {
-      let answered = false
-      const answer = (result: RawOutcome | Session | { refused: string }) => {
-        clearTimeout(timer)
-        this.onLost.delete(lost)
-        if (!answered) resolve(result)
-        else if ('channel' in result) {
-          result.channel.close()
-          result.outcome.catch(() => {})
-        }
-        answered = true
-      }
-      const timer = setTimeout(() => answer(unknown('timed out before the server opened a session')), leftMs(limits))
-      const lost = (reason: string) => answer(unknown(reason))
-      this.onLost.add(lost)
-      try {
-        this.carrier.start(line, (started) => {
-          if ('refused' in started) answer(started)
-          else answer('failed' in started ? unknown(this.reason ?? started.failed) : this.watch(started, limits))
-        })
-      } catch (error) {
-        this.lose(messageOf(error))
-        answer(neverSent(this.reason ?? ''))
-      }
-    })
+  private openOnce(line: string, limits: ExecLimits): Promise<Opened> {
+    const late = () => unknown('timed out before the server opened a session')
+    const { promise, settle } = this.awaiting<Opened>(limits, unknown, late)
+    try {
+      this.carrier.start(line, (started) => {
+        if ('refused' in started) settle(started)
+        else if ('failed' in started) settle(unknown(this.reason ?? started.failed))
+        else if (!settle(this.watch(started, limits))) started.close()
+      })
+    } catch (error) {
+      settle(neverSent(messageOf(error)))
+      this.lose(messageOf(error))
+    }
+    return promise
   }
 
   /** Must run as soon as the session is open: its end may be in the same packet, and is reported only once. */
   private watch(channel: Channel, limits: ExecLimits): Session {
     const closed = new Promise<void>((resolve) => channel.onClose(resolve))
-    return { channel, closed, outcome: this.outcomeOf(channel, limits) }
-  }
-
-  private outcomeOf(channel: Channel, limits: ExecLimits): Promise<RawOutcome> {
-    return new Promise((resolve, reject) => {
-      const stdout = new Collector(limits.maxOutputBytes)
-      const stderr = new Collector(limits.maxOutputBytes)
-      let over = false
-      const end = (outcome: Ending | RawOutcome | FailedError) => {
-        if (over) return
-        over = true
-        clearTimeout(timer)
-        this.onLost.delete(lost)
-        if (outcome instanceof Error) reject(outcome)
-        else resolve({ stdout: stdout.bytes(), stderr: stderr.bytes(), ...outcome })
-      }
-      const lost = (reason: string) => end({ kind: 'unknown', reason })
-      const endWhenLate = (deadline: number): NodeJS.Timeout =>
-        setTimeout(() => {
-          if (limits.deadline > deadline) {
-            timer = endWhenLate(limits.deadline)
-            return
-          }
-          end({ kind: 'unknown', reason: 'timed out' })
-          channel.close()
-        }, leftMs(limits))
-      let timer = endWhenLate(limits.deadline)
-      this.onLost.add(lost)
-      const collect = (collector: Collector, name: string) => (chunk: Buffer) => {
-        if (over || collector.add(chunk)) return
-        end(new FailedError(`the command was abandoned: it wrote more than ${limits.maxOutputBytes} bytes to ${name}`))
-        channel.close()
-      }
-      channel.stdout.on('data', collect(stdout, 'stdout'))
-      channel.stderr.on('data', (chunk: Buffer) => limits.onStderr?.(chunk))
-      channel.stderr.on('data', collect(stderr, 'stderr'))
-      channel.onError((error) => end({ kind: 'unknown', reason: error.message }))
-      channel.onClose(() => {
-        const outcome = channel.outcome({ stdout: stdout.bytes(), stderr: stderr.bytes() })
-        end(outcome ?? { kind: 'unknown', reason: this.reason ?? 'the session was closed without an exit status' })
+    const streams = { stdout: new Collector(limits.maxOutputBytes), stderr: new Collector(limits.maxOutputBytes) }
+    const output = () => ({ stdout: streams.stdout.bytes(), stderr: streams.stderr.bytes() })
+    const inDoubt = (reason: string) => ({ ...unknown(reason), ...output() })
+    const late = () => {
+      // After the outcome, which the end of the session would give otherwise.
+      queueMicrotask(channel.close)
+      return inDoubt('timed out')
+    }
+    const { promise, settle } = this.awaiting<RawOutcome | FailedError>(limits, inDoubt, late)
+    channel.stderr.on('data', (chunk: Buffer) => limits.onStderr?.(chunk))
+    for (const name of ['stdout', 'stderr'] as const)
+      channel[name].on('data', (chunk: Buffer) => {
+        if (streams[name].add(chunk)) return
+        const tooMuch = `the command was abandoned: it wrote more than ${limits.maxOutputBytes} bytes to ${name}`
+        if (settle(new FailedError(tooMuch))) channel.close()
       })
-    })
+    channel.onError((error) => settle(inDoubt(error.message)))
+    channel.onClose(() =>
+      settle(channel.outcome(output()) ?? inDoubt(this.reason ?? 'the session was closed without an exit status')),
+    )
+    return { channel, closed, outcome: promise }
   }
 
   /** A byte stream to an address as the server sees it. */
-  forward(host: string, port: number): Promise<Duplex> {
-    return new Promise((resolve, reject) => {
-      let settled = false
-      const fail = (message: string) => {
-        if (settled) return
-        settled = true
-        clearTimeout(timer)
-        this.onLost.delete(fail)
-        reject(new UnreachableError(`cannot connect from ${this.label} to ${host}:${port}: ${message}`))
-      }
-      const timer = setTimeout(() => fail(`no answer in ${forwardTimeoutMs / 1000} s`), forwardTimeoutMs)
-      if (this.reason !== null) return fail(this.reason)
-      this.onLost.add(fail)
-      try {
-        this.carrier.forward(host, port, (channel) => {
-          if (channel instanceof Error) return fail(channel.message)
-          if (settled) return channel.destroy()
-          settled = true
-          clearTimeout(timer)
-          this.onLost.delete(fail)
-          resolve(channel)
-        })
-      } catch (error) {
-        this.lose(messageOf(error))
-        fail(this.reason ?? '')
-      }
-    })
+  async forward(host: string, port: number): Promise<Duplex> {
+    const failure = (why: string) =>
+      new UnreachableError(`cannot connect from ${this.label} to ${host}:${port}: ${why}`)
+    if (this.reason !== null) throw failure(this.reason)
+    const late = () => failure(`no answer in ${forwardTimeoutMs / 1000} s`)
+    const limit = { deadline: performance.now() + forwardTimeoutMs }
+    const { promise, settle } = this.awaiting<Duplex | Error>(limit, failure, late)
+    try {
+      this.carrier.forward(host, port, (channel) => {
+        if (channel instanceof Error) settle(failure(channel.message))
+        else if (!settle(channel)) channel.destroy()
+      })
+    } catch (error) {
+      this.lose(messageOf(error))
+    }
+    const opened = await promise
+    if (opened instanceof Error) throw opened
+    return opened
+  }
+
+  /**
+   * A result that `settle` gives, unless the connection is lost first, or the deadline passes, which may move meanwhile.
+   * `settle` returns false when it comes too late.
+   */
+  private awaiting<T>(limit: Deadline, ifLost: (reason: string) => T, ifLate: () => T) {
+    const { promise, resolve } = Promise.withResolvers<T>()
+    const settle = (result: T): boolean => {
+      clearTimeout(timer)
+      resolve(result)
+      return this.onLost.delete(lost)
+    }
+    const lost = (reason: string) => settle(ifLost(reason))
+    const endWhenLate = (deadline: number): NodeJS.Timeout =>
+      setTimeout(() => {
+        if (limit.deadline > deadline) timer = endWhenLate(limit.deadline)
+        else settle(ifLate())
+      }, leftMs(limit))
+    let timer = endWhenLate(limit.deadline)
+    this.onLost.add(lost)
+    return { promise, settle }
   }
 }
 
 interface Session {
   channel: Channel
   closed: Promise<void>
-  outcome: Promise<RawOutcome>
+  outcome: Promise<RawOutcome | FailedError>
 }
+
+type Opened = RawOutcome | Session | { refused: string }
+type Deadline = Pick<ExecLimits, 'deadline'>
 
 /**
  * Keeps the output as bytes: a character may be split between two packets. In one piece, because a server may send each byte in a
@@ -238,4 +217,4 @@ class Collector {
 const nothing = Buffer.alloc(0)
 const unknown = (reason: string): RawOutcome => ({ kind: 'unknown', reason, stdout: nothing, stderr: nothing })
 const neverSent = (reason: string): RawOutcome => unknown(`${reason} (nothing was sent)`)
-const leftMs = (limits: ExecLimits) => Math.max(0, limits.deadline - performance.now())
+const leftMs = ({ deadline }: Deadline) => Math.max(0, deadline - performance.now())

@@ -8,7 +8,7 @@ import { takePlace } from './limiter.ts'
 import { OpenSshCarrier } from './openssh/carrier.ts'
 import { type Helpers, logIn } from './openssh/login.ts'
 import { Questions } from './openssh/questions.ts'
-import type { Redactor, Secrets } from './secrets.ts'
+import type { Secrets } from './secrets.ts'
 import type { SshClient } from './settings.ts'
 import type { Endpoint } from './ssh-config.ts'
 
@@ -30,10 +30,10 @@ export class Connector {
   /** The labels of nodes and jump hosts that node-ssh could not log in to. */
   private readonly needOwnSsh = new Set<string>()
 
-  constructor(secrets: Secrets, redactor: Redactor, { note, noteOnce }: Record<'note' | 'noteOnce', Helpers['note']>) {
+  constructor(secrets: Secrets, { note, noteOnce }: Record<'note' | 'noteOnce', Helpers['note']>) {
     this.noteOnce = noteOnce
-    this.keys = new KeyRing(secrets, redactor)
-    this.helpers = { questions: new Questions(secrets, redactor), note }
+    this.keys = new KeyRing(secrets)
+    this.helpers = { questions: new Questions(secrets), note }
   }
 
   /**

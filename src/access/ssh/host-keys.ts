@@ -72,8 +72,9 @@ function readIfPresent(path: string): string {
 
 /** What is wrong with the key that a host showed; null: it is an expected one. */
 export function hostKeyProblem(place: HostKeyPlace, expected: ExpectedKeys, key: Buffer): HostKeyError | null {
-  const verdict = judge(expected, key)
-  if (verdict.kind === 'known') return null
+  const { kind, lines } = judge(expected, key)
+  if (kind === 'known') return null
+  const places = lines.map((line) => line.place).join(', ')
   const token = hostToken(place.knownAs, place.knownPort)
   const type = keyType(key.toString('base64'))
   const shown = `${type} ${fingerprint(key)}`
@@ -84,7 +85,7 @@ export function hostKeyProblem(place: HostKeyPlace, expected: ExpectedKeys, key:
     `Only if both are the same, run here: ${scan} >> ${readableCommand([file])}`
   const problem = (message: string, next: string) =>
     new HostKeyError(`${place.label}: ${message}. Nothing was sent to it.`, { host: place.label, next })
-  switch (verdict.kind) {
+  switch (kind) {
     case 'unknown': {
       const note =
         expected.ignoredAuthorities > 0
@@ -94,21 +95,18 @@ export function hostKeyProblem(place: HostKeyPlace, expected: ExpectedKeys, key:
     }
     case 'other-type':
       return problem(
-        `${verdict.places.join(', ')} has a key of type ${verdict.types.join(', ')} for ${token}, but the host shows ${shown}`,
+        `${places} has a key of type ${[...new Set(lines.map((line) => line.keyType))].join(', ')} for ${token}, but the host shows ${shown}`,
         `find out whether the host's keys were replaced. If so, ${add}`,
       )
     case 'changed':
       return problem(
-        `THE HOST KEY OF ${token} HAS CHANGED. The host shows ${shown}, which is not the key in ${verdict.places.join(', ')}. ` +
+        `THE HOST KEY OF ${token} HAS CHANGED. The host shows ${shown}, which is not the key in ${places}. ` +
           'Either the machine was reinstalled, or another machine answers in its place',
         'find out why before you continue. If the machine was reinstalled, remove the old key with ' +
           `\`ssh-keygen -R ${readableCommand([token])}\`, then ${add}`,
       )
     case 'revoked':
-      return problem(
-        `THE HOST KEY OF ${token} IS REVOKED in ${verdict.places.join(', ')}: ${shown}`,
-        'give the node a new host key',
-      )
+      return problem(`THE HOST KEY OF ${token} IS REVOKED in ${places}: ${shown}`, 'give the node a new host key')
   }
 }
 
@@ -121,7 +119,8 @@ function scanType(type: string): string {
 interface KnownHost {
   /** `path:line` */
   place: string
-  marker: 'revoked' | 'cert-authority' | null
+  /** `revoked` or `cert-authority` */
+  marker: string | null
   /** Comma-separated patterns, or one `|1|salt|hash`. */
   hosts: string
   keyType: string
@@ -129,24 +128,14 @@ interface KnownHost {
   key: string
 }
 
+const knownHostsLine = /^(?:@(revoked|cert-authority)\s+)?([^@#\s]\S*)\s+(\S+)\s+([A-Za-z0-9+/]+={0,3})(?:\s|$)/
+
 /** Lines that are not valid are ignored. */
 export function parseKnownHosts(text: string, path: string): KnownHost[] {
-  const entries: KnownHost[] = []
-  for (const [index, raw] of text.split('\n').entries()) {
-    const line = raw.trim()
-    if (line === '' || line.startsWith('#')) continue
-    const words = line.split(/\s+/)
-    const marker = words[0]?.startsWith('@') ? words.shift() : undefined
-    const [hosts, keyType, key] = words
-    if (!hosts || !keyType || !key || !/^[A-Za-z0-9+/]+={0,3}$/.test(key) || !isMarker(marker)) continue
-    const name = marker === undefined ? null : marker === '@revoked' ? 'revoked' : 'cert-authority'
-    entries.push({ place: `${path}:${index + 1}`, marker: name, hosts, keyType, key })
-  }
-  return entries
-}
-
-function isMarker(marker: string | undefined): boolean {
-  return marker === undefined || marker === '@revoked' || marker === '@cert-authority'
+  return text.split('\n').flatMap((line, index) => {
+    const [found, marker = null, hosts = '', keyType = '', key = ''] = knownHostsLine.exec(line.trim()) ?? []
+    return found === undefined ? [] : { place: `${path}:${index + 1}`, marker, hosts, keyType, key }
+  })
 }
 
 /** A host's name in known_hosts: `[host]:port`, or only the host when the port is 22. */
@@ -158,14 +147,11 @@ export function hostToken(host: string, port: number): string {
 /** Whether a line applies to a host. A matching pattern with `!` excludes the whole line. */
 export function matchesHost(hosts: string, token: string): boolean {
   if (hosts.startsWith('|')) return matchesHashed(hosts, token)
-  let matched = false
-  for (const item of hosts.toLowerCase().split(',')) {
-    const negated = item.startsWith('!')
-    if (!wildcard(negated ? item.slice(1) : item).test(token)) continue
-    if (negated) return false
-    matched = true
-  }
-  return matched
+  const matching = hosts
+    .toLowerCase()
+    .split(',')
+    .filter((item) => wildcard(item.replace(/^!/, '')).test(token))
+  return matching.length > 0 && !matching.some((item) => item.startsWith('!'))
 }
 
 function matchesHashed(hosts: string, token: string): boolean {
@@ -203,29 +189,20 @@ export function expectedKeys(entries: readonly KnownHost[], host: string, port: 
   }
 }
 
-type Verdict =
-  | { kind: 'known' }
-  | { kind: 'unknown' }
-  | { kind: 'changed'; places: string[] }
-  | { kind: 'other-type'; places: string[]; types: string[] }
-  | { kind: 'revoked'; places: string[] }
+/** `lines`: those that speak against the key. */
+interface Verdict {
+  kind: 'known' | 'unknown' | 'changed' | 'other-type' | 'revoked'
+  lines: KnownHost[]
+}
 
 /** @param key the public key that the host showed, in SSH's wire format */
-export function judge(expected: ExpectedKeys, key: Buffer): Verdict {
-  const shown = key.toString('base64')
+export function judge({ accepted, revoked }: ExpectedKeys, key: Buffer): Verdict {
   const same = (entry: KnownHost) => Buffer.from(entry.key, 'base64').equals(key)
-  const revoked = expected.revoked.filter(same)
-  if (revoked.length > 0) return { kind: 'revoked', places: revoked.map((entry) => entry.place) }
-  if (expected.accepted.some(same)) return { kind: 'known' }
-  const type = keyType(shown)
-  const sameType = expected.accepted.filter((entry) => entry.keyType === type)
-  if (sameType.length > 0) return { kind: 'changed', places: sameType.map((entry) => entry.place) }
-  if (expected.accepted.length === 0) return { kind: 'unknown' }
-  return {
-    kind: 'other-type',
-    places: expected.accepted.map((entry) => entry.place),
-    types: [...new Set(expected.accepted.map((entry) => entry.keyType))],
-  }
+  if (revoked.some(same)) return { kind: 'revoked', lines: revoked.filter(same) }
+  if (accepted.some(same)) return { kind: 'known', lines: [] }
+  const sameType = accepted.filter((entry) => entry.keyType === keyType(key.toString('base64')))
+  if (sameType.length > 0) return { kind: 'changed', lines: sameType }
+  return { kind: accepted.length === 0 ? 'unknown' : 'other-type', lines: accepted }
 }
 
 /** The type that a base64 public key contains; '' when it is not a key. */

@@ -1,33 +1,21 @@
 import { readFile } from 'node:fs/promises'
-import ssh2, {
-  type AnyAuthMethod,
-  type BaseAgent,
-  type IdentityCallback,
-  type ParsedKey,
-  type PublicKeyEntry,
-  type SignCallback,
-  type SigningRequestOptions,
-} from 'ssh2'
+import ssh2, { type AnyAuthMethod, type BaseAgent, type ParsedKey } from 'ssh2'
 import { FailedError, hasErrno, InputError } from '../../base/errors.ts'
 import { keyForOwnSsh } from './lacks.ts'
-import type { Redactor, Secrets } from './secrets.ts'
+import type { Secrets } from './secrets.ts'
 import type { Endpoint } from './ssh-config.ts'
 
 const { utils } = ssh2
 /** A key file that cannot be used. Others can still be tried. */
 export class UnusableKeyError extends InputError {}
 
-type AgentKey = string | Buffer | ParsedKey
-
 /** The private keys of this run. Each passphrase is asked for once, when it is needed, and kept in memory. */
 export class KeyRing {
   private readonly secrets: Secrets
-  private readonly redactor: Redactor
   private readonly opened = new Map<string, Promise<ParsedKey | null>>()
 
-  constructor(secrets: Secrets, redactor: Redactor) {
+  constructor(secrets: Secrets) {
     this.secrets = secrets
-    this.redactor = redactor
   }
 
   /** Reads a private key; null when there is no such file. */
@@ -47,7 +35,6 @@ export class KeyRing {
     let parsed = asKey(utils.parseKey(bytes))
     for (let attempt = 0; isLocked(parsed) && attempt < 3; attempt++) {
       const passphrase = await this.secrets.ask(`${attempt === 0 ? '' : 'Wrong passphrase. '}Passphrase of ${path}`)
-      this.redactor.add(passphrase)
       const next = asKey(utils.parseKey(bytes, passphrase))
       if (!(next instanceof Error)) parsed = next
     }
@@ -84,42 +71,11 @@ async function hasPassphrase(path: string): Promise<boolean> {
   return bytes !== null && isLocked(asKey(utils.parseKey(bytes)))
 }
 
-/** An agent that offers only some of its keys: servers count every wrong key as a failed login. */
-class ChosenKeys extends ssh2.BaseAgent {
-  private readonly agent: BaseAgent
-  private readonly wanted: readonly Buffer[]
-
-  constructor(agent: BaseAgent, wanted: readonly Buffer[]) {
-    super()
-    this.agent = agent
-    this.wanted = wanted
-  }
-
-  override getIdentities(callback: IdentityCallback<AgentKey>): void {
-    this.agent.getIdentities((error, keys) => {
-      if (error) return callback(error)
-      callback(
-        undefined,
-        (keys ?? []).filter((key) => this.wanted.some((wanted) => wanted.equals(publicPart(key)))) as AgentKey[],
-      )
-    })
-  }
-
-  override sign(
-    key: AgentKey,
-    data: Buffer,
-    options: SigningRequestOptions | SignCallback,
-    callback?: SignCallback,
-  ): void {
-    if (typeof options === 'function') this.agent.sign(key, data, options)
-    else this.agent.sign(key, data, options, callback)
-  }
-}
-
-function publicPart(key: AgentKey | PublicKeyEntry): Buffer {
-  if (typeof key === 'string') return Buffer.from(key, 'base64')
-  if (Buffer.isBuffer(key)) return key
-  return 'pubKey' in key ? publicPart(key.pubKey as AgentKey | PublicKeyEntry) : key.getPublicSSH()
+/** Lets the agent offer only these keys: servers count every wrong key as a failed login. */
+function narrow(agent: BaseAgent<ParsedKey>, wanted: readonly Buffer[]): void {
+  const all = agent.getIdentities.bind(agent)
+  const isWanted = (key: object) => wanted.some((one) => one.equals((key as ParsedKey).getPublicSSH()))
+  agent.getIdentities = (callback) => all((error, keys) => callback(error, keys?.filter(isWanted)))
 }
 
 export interface Offer {
@@ -136,11 +92,11 @@ export async function offersFor(endpoint: Endpoint, keys: KeyRing): Promise<Offe
   const username = endpoint.user
   const offers: Offer[] = [{ what: noKey, method: async () => ({ type: 'none', username }) }]
   if (endpoint.agentSocket !== undefined) {
-    const agent = ssh2.createAgent(endpoint.agentSocket)
-    const chosen = endpoint.identitiesOnly ? new ChosenKeys(agent, await publicKeys(endpoint.identityFiles)) : agent
+    const agent = ssh2.createAgent(endpoint.agentSocket) as BaseAgent<ParsedKey>
+    if (endpoint.identitiesOnly) narrow(agent, await publicKeys(endpoint.identityFiles))
     offers.push({
       what: 'the agent',
-      method: async () => ((await hasKeys(chosen)) ? { type: 'agent', username, agent: chosen } : null),
+      method: async () => ((await hasKeys(agent)) ? { type: 'agent', username, agent } : null),
     })
   }
   for (const path of endpoint.identityFiles)

@@ -1,7 +1,7 @@
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { type LockOwner, type LockPlace, lockOwnerSchema } from '../../engine/lock.ts'
-import type { Node } from './node.ts'
+import type { Command, Node } from './node.ts'
 import { mustRun, script } from './run.ts'
 import { stateFolder } from './state-folder.ts'
 
@@ -31,32 +31,24 @@ export function nodeLock(node: Node, mayBeUnreachable = false): LockPlace {
       )
     }
   }
+  const ask = async (mode: Command['mode'], name: string, text: string, ...args: string[]): Promise<string> =>
+    (await mustRun(node, { ...script(name, text, [stateFolder, ...args]), mode, timeoutMs })).stdout.trim()
+  const ownerText = (owner: LockOwner): string => JSON.stringify(lockOwnerSchema.parse(owner))
   return {
     name: `node ${node.name}`,
     target: node.name,
     mayBeUnreachable,
     async acquire(owner) {
-      const command = script('take-lock', acquireScript, [stateFolder, JSON.stringify(lockOwnerSchema.parse(owner))])
-      const { stdout } = await mustRun(node, { ...command, mode: 'write', timeoutMs })
-      return stdout.trim() === 'taken' ? 'taken' : parse(stdout)
+      const said = await ask('write', 'take-lock', acquireScript, ownerText(owner))
+      return said === 'taken' ? said : parse(said)
     },
-    async swap(nonce, owner) {
-      const command = script('swap-lock', swapScript, [
-        stateFolder,
-        nonce,
-        JSON.stringify(lockOwnerSchema.parse(owner)),
-      ])
-      const { stdout } = await mustRun(node, { ...command, mode: 'write', timeoutMs })
-      return stdout.trim() === 'swapped'
-    },
+    swap: async (nonce, owner) => (await ask('write', 'swap-lock', swapScript, nonce, ownerText(owner))) === 'swapped',
     async release(nonce) {
-      const command = script('release-lock', releaseScript, [stateFolder, nonce])
-      await mustRun(node, { ...command, mode: 'write', timeoutMs })
+      await ask('write', 'release-lock', releaseScript, nonce)
     },
     async inspect() {
-      const command = script('inspect-lock', inspectScript, [stateFolder])
-      const { stdout } = await mustRun(node, { ...command, mode: 'read', timeoutMs })
-      return stdout.trim() === 'free' ? null : parse(stdout)
+      const said = await ask('read', 'inspect-lock', inspectScript)
+      return said === 'free' ? null : parse(said)
     },
   }
 }

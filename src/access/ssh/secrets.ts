@@ -56,6 +56,15 @@ export interface Redactor {
   mask(text: string): string
 }
 
+/** The same questions. Each answer is masked before anybody gets it. */
+export const maskingAnswers = (secrets: Secrets, redactor: Redactor): Secrets => ({
+  async ask(prompt) {
+    const answer = await secrets.ask(prompt)
+    redactor.add(answer)
+    return answer
+  },
+})
+
 /** What runbooks have called a secret. Every redactor masks it. */
 const declared = new Set<string>()
 

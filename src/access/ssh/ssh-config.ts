@@ -1,4 +1,5 @@
 import { homedir } from 'node:os'
+import { defined } from '../../base/defined.ts'
 import { InputError } from '../../base/errors.ts'
 import { run } from '../../base/program.ts'
 import { userName } from '../../base/user.ts'
@@ -20,8 +21,6 @@ export interface Endpoint extends HostKeyPlace {
   proxyCommand?: string | undefined
   /** The nearest first. */
   jumps: readonly Endpoint[]
-  /** Shown to the operator, such as "there is no ssh program". */
-  notes: readonly string[]
   /** Only this one may carry the connection. */
   client?: SshClient | undefined
   /** Absent when this machine has no ssh program. */
@@ -92,11 +91,6 @@ export async function resolveEndpoint(node: SshHost, environment: OperatorEnviro
     jumps: await resolveJumps(label, settings, settings.proxyJump ?? first('proxyjump'), environment, depth),
     client: settings.client,
     own: options ? { environment, address, settings, options } : undefined,
-    notes: options
-      ? []
-      : [
-          'this machine has no ssh program, so your ssh configuration was not read: only the SSH settings of the inventory are used',
-        ],
   }
 }
 
@@ -203,9 +197,5 @@ export function parseHop(text: string): { user?: string; host: string; port?: nu
   const match = /^(?:ssh:\/\/)?(?:([^@]+)@)?(?:\[([^\]]+)\]|([^:[\]]+))(?::(\d{1,5}))?\/?$/.exec(text)
   const host = match?.[2] ?? match?.[3]
   if (!match || !host || host.startsWith('-')) return null
-  return {
-    host,
-    ...(match[1] === undefined ? {} : { user: match[1] }),
-    ...(match[4] === undefined ? {} : { port: Number(match[4]) }),
-  }
+  return { host, ...defined({ user: match[1], port: match[4] === undefined ? undefined : Number(match[4]) }) }
 }

@@ -3,7 +3,7 @@ import { FailedError } from '../../base/errors.ts'
 import { commandLine } from '../../base/quote.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { RawOutcome } from './carrier.ts'
-import type { Redactor, Secrets } from './secrets.ts'
+import type { Secrets } from './secrets.ts'
 import { bytesOf } from './text.ts'
 
 // A password that sudo does not read becomes the input of the command. So it is sent only after sudo has asked for one.
@@ -73,12 +73,10 @@ interface Entry {
 /** The sudo passwords of this run, one for each user. Each is asked for once, for all nodes, and kept in memory. */
 export class SudoPasswords {
   private readonly secrets: Secrets
-  private readonly redactor: Redactor
   private readonly entries = new Map<string, { current: Entry; asked: number }>()
 
-  constructor(secrets: Secrets, redactor: Redactor) {
+  constructor(secrets: Secrets) {
     this.secrets = secrets
-    this.redactor = redactor
   }
 
   /**
@@ -86,8 +84,11 @@ export class SudoPasswords {
    * @throws FailedError when all were wrong, or when one node accepts the password and another refuses it
    */
   async obtain(user: string, node: string, check: (password: string) => Promise<boolean>): Promise<string> {
+    const state = this.entries.getOrInsertComputed(user, () => ({
+      current: this.newEntry(`sudo password of ${user} for ${node} and every other node that asks`),
+      asked: 1,
+    }))
     for (;;) {
-      const state = this.stateOf(user, node)
       const entry = state.current
       const password = await entry.password
       if (await check(password)) {
@@ -111,15 +112,6 @@ export class SudoPasswords {
     }
   }
 
-  private stateOf(user: string, node: string): { current: Entry; asked: number } {
-    const known = this.entries.get(user)
-    if (known) return known
-    const current = this.newEntry(`sudo password of ${user} for ${node} and every other node that asks`)
-    const state = { current, asked: 1 }
-    this.entries.set(user, state)
-    return state
-  }
-
   private newEntry(prompt: string): Entry {
     return { password: this.ask(prompt), acceptedBy: null }
   }
@@ -127,7 +119,6 @@ export class SudoPasswords {
   private async ask(prompt: string): Promise<string> {
     const password = await this.secrets.ask(prompt)
     if (/[\n\r\0]/.test(password)) throw new FailedError('a password cannot have a line break')
-    this.redactor.add(password)
     return password
   }
 }

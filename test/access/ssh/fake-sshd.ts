@@ -7,7 +7,6 @@ import { duplexPair, Transform } from 'node:stream'
 import ssh2, { type Connection, type ServerChannel, type ServerConfig } from 'ssh2'
 import { Connector } from '../../../src/access/ssh/connector.ts'
 import type { Awaited } from '../../../src/access/ssh/node.ts'
-import { createRedactor } from '../../../src/access/ssh/secrets.ts'
 import type { Endpoint } from '../../../src/access/ssh/ssh-config.ts'
 import { SshNode } from '../../../src/access/ssh/ssh-node.ts'
 import { SudoPasswords } from '../../../src/access/ssh/sudo.ts'
@@ -176,7 +175,6 @@ function endpointOf(server: FakeSshd, changes: Partial<Endpoint> = {}): Endpoint
     identityFiles: [server.identityFile],
     identitiesOnly: true,
     jumps: [],
-    notes: [],
     ...changes,
   }
 }
@@ -192,13 +190,12 @@ export function nodeOn(server: FakeSshd, changes: Partial<Endpoint> = {}, answer
       return answer
     },
   }
-  const redactor = createRedactor()
-  const connector = new Connector(secrets, redactor, { note() {}, noteOnce() {} })
+  const connector = new Connector(secrets, { note() {}, noteOnce() {} })
   const awaited: Awaited[] = []
   const onAwaited = (one: Awaited) => awaited.push(one)
   const shared = {
     connector,
-    passwords: new SudoPasswords(secrets, redactor),
+    passwords: new SudoPasswords(secrets),
     uplink: new Uplink(onAwaited),
     onAwaited,
   }

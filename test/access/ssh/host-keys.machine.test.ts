@@ -70,7 +70,7 @@ describe('the key that a host shows', () => {
   test('is known, unknown or changed', () => {
     expect(verdict(`n1 ${mine.line} a comment`, 'n1').kind).toBe('known')
     expect(verdict(`n2 ${mine.line}`, 'n1').kind).toBe('unknown')
-    expect(verdict(`# c\n\nn1 ${other.line}`, 'n1')).toEqual({ kind: 'changed', places: ['kh:3'] })
+    expect(verdict(`# c\n\nn1 ${other.line}`, 'n1')).toMatchObject({ kind: 'changed', lines: [{ place: 'kh:3' }] })
   })
 
   test('is fine when it is one of several known keys', () => {
@@ -78,12 +78,18 @@ describe('the key that a host shows', () => {
   })
 
   test('is refused when it is revoked, for this host or for every host', () => {
-    expect(verdict(`n1 ${mine.line}\n@revoked * ${mine.line}`, 'n1')).toEqual({ kind: 'revoked', places: ['kh:2'] })
+    expect(verdict(`n1 ${mine.line}\n@revoked * ${mine.line}`, 'n1')).toMatchObject({
+      kind: 'revoked',
+      lines: [{ place: 'kh:2' }],
+    })
     expect(verdict(`n1 ${mine.line}\n@revoked * ${other.line}`, 'n1').kind).toBe('known')
   })
 
   test('may be of another type than the known one: that is neither known nor unknown', () => {
-    expect(verdict(`n1 ${ecdsa.line}`, 'n1')).toMatchObject({ kind: 'other-type', types: ['ecdsa-sha2-nistp256'] })
+    expect(verdict(`n1 ${ecdsa.line}`, 'n1')).toMatchObject({
+      kind: 'other-type',
+      lines: [{ keyType: 'ecdsa-sha2-nistp256' }],
+    })
   })
 
   test('on another port, may be listed with the port or without it', () => {

@@ -99,9 +99,9 @@ test('the inventory wins over the ssh configuration', async () => {
   })
 })
 
-test('without an ssh program only the SSH settings of the inventory are used, with a note for the operator', async () => {
+test('without an ssh program only the SSH settings of the inventory are used', async () => {
   const found = await endpoint('Host n1\n  Port 99\n', {}, 'n1', join(home, 'no-ssh'))
-  expect(found).toMatchObject({ host: 'n1', port: 22, user: 'me', notes: [expect.stringContaining('was not read')] })
+  expect(found).toMatchObject({ host: 'n1', port: 22, user: 'me', own: undefined })
 })
 
 test('when ssh refuses its configuration, the error has the words of ssh', async () => {

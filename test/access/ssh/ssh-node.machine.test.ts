@@ -406,7 +406,6 @@ process.stdin.pipe(socket).pipe(process.stdout)`,
       identityFiles: [bastion.identityFile],
       identitiesOnly: true,
       jumps: [],
-      notes: [],
     }
     const n = node(target, { jumps: [{ ...jump, pinnedKey: bastion.hostKey }] })
     expect(await n.run(sh('echo through'))).toMatchObject({ stdout: 'through\n' })

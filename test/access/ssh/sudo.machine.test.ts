@@ -2,7 +2,6 @@ import { chmodSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
 import type { Command } from '../../../src/access/ssh/node.ts'
-import { createRedactor } from '../../../src/access/ssh/secrets.ts'
 import { SudoPasswords } from '../../../src/access/ssh/sudo.ts'
 import { neverMs } from '../../support/never.ts'
 import { type FakeSshd, fakeSshd, nodeOn, type TestNode } from './fake-sshd.ts'
@@ -120,7 +119,7 @@ describe('the passwords of a run', () => {
         return answers.shift() ?? ''
       },
     }
-    return { asked, book: new SudoPasswords(secrets, createRedactor()) }
+    return { asked, book: new SudoPasswords(secrets) }
   }
 
   test('one user on many nodes is asked once, and once more after a wrong password', async () => {

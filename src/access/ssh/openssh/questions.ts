@@ -1,16 +1,14 @@
 import { Mutex } from 'async-mutex'
-import type { Redactor, Secrets } from '../secrets.ts'
+import type { Secrets } from '../secrets.ts'
 
 /** What ssh asks while it logs in. A passphrase is asked for once for all nodes, and kept in memory. */
 export class Questions {
   private readonly secrets: Secrets
-  private readonly redactor: Redactor
   private readonly terminal = new Mutex()
   private readonly passphrases = new Map<string, Promise<string>>()
 
-  constructor(secrets: Secrets, redactor: Redactor) {
+  constructor(secrets: Secrets) {
     this.secrets = secrets
-    this.redactor = redactor
   }
 
   /** For one login. If it asks the same again, the answer was wrong. */
@@ -30,10 +28,6 @@ export class Questions {
   }
 
   private ask(question: string): Promise<string> {
-    return this.terminal.runExclusive(async () => {
-      const answer = await this.secrets.ask(question.replace(/:$/, ''))
-      this.redactor.add(answer)
-      return answer
-    })
+    return this.terminal.runExclusive(() => this.secrets.ask(question.replace(/:$/, '')))
   }
 }
