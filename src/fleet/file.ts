@@ -2,12 +2,12 @@
 import { existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { parseDuration } from '../base/duration.ts'
-import { readWritten } from '../base/files/read.ts'
+import { readNamed } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
-import { mistakes, parseYamlFile } from '../base/files/yaml.ts'
+import { parseYamlFile } from '../base/files/yaml.ts'
 import { refuseOthers } from '../engine/own-file.ts'
 import { MigrateError, openCluster, runbooks, z } from '../index.ts'
-import { describe, fromIssues, type KeySchema, type Problem } from '../inventory/problems.ts'
+import { checkedBy, type Problem, problemsError } from '../inventory/problems.ts'
 import { type Member, refusal, type Settings } from './model.ts'
 import { openings, zoneOf } from './windows.ts'
 
@@ -105,29 +105,15 @@ function databaseProblem(written: string | undefined, ofVariable: string | undef
     : null
 }
 
-function bytesOf(file: string): Buffer {
-  try {
-    return readWritten(file, refuseOthers)
-  } catch (error) {
-    if (error instanceof MigrateError) throw error
-    const { code } = error as NodeJS.ErrnoException
-    const why = code === 'ENOENT' ? 'no such file' : code
-    throw refusal(`${file} cannot be read: ${why}`, 'Name your fleet with -f FILE. docs/fleet.md has an example')
-  }
-}
-
 /** @throws MigrateError with file, line and key of each mistake */
 export function readFleetFile(file: string, ofVariable = process.env[urlVariable]): FleetFile {
   const next = `Fix ${file}. docs/fleet.md explains every key`
-  const { value, document, lines } = parseYamlFile(textOf(bytesOf(file), file), file, next)
+  const bytes = readNamed(file, refuseOthers, 'Name your fleet with -f FILE. docs/fleet.md has an example')
+  const yaml = parseYamlFile(textOf(bytes, file), file, next)
   const refuse = (problems: readonly Problem[]): void => {
-    if (problems.length > 0) throw mistakes(describe(file, lines, document, problems), next)
+    if (problems.length > 0) throw problemsError(yaml, problems, next)
   }
-  const { data, error } = schema.safeParse(value)
-  if (error !== undefined) {
-    const keys = z.toJSONSchema(schema, { io: 'input' }) as KeySchema
-    throw mistakes(describe(file, lines, document, fromIssues(error.issues, value, keys)), next)
-  }
+  const data = checkedBy(schema, yaml, next)
   const { name, database, runbook, options, waves, stop, clusters, sharedFolders } = data
   const folder = dirname(resolve(file))
   const ofDatabase = databaseProblem(database, ofVariable)

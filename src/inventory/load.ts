@@ -1,8 +1,9 @@
 import { accessSync, constants, existsSync, readFileSync, statSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, resolve } from 'node:path'
-import { hasErrno, InputError, messageOf } from '../base/errors.ts'
-import { readWritten } from '../base/files/read.ts'
+import { defined } from '../base/defined.ts'
+import { InputError, unlessThrown } from '../base/errors.ts'
+import { readNamed, readWritten, whyUnreadable } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
 import { sha256 } from '../engine/json.ts'
 import { refuseOthers } from '../engine/own-file.ts'
@@ -146,24 +147,12 @@ function canaryOf({ canary, nodes }: InventoryFile, lifeboat: string): string {
 }
 
 function readBytes(file: string): Uint8Array {
-  const path = resolve(file)
-  const hint = {
-    next: 'Name your inventory with -i FILE. To write one: migrate init ADDRESS, with the address of a server. To practise without a cluster: migrate lab up',
-  }
-  try {
-    // A named pipe would wait for a writer.
-    if (!statSync(path).isFile()) throw new InputError(`the inventory ${file} is not a file`, hint)
-    return readWritten(path, refuseOthers)
-  } catch (error) {
-    if (error instanceof InputError) throw error
-    throw new InputError(`the inventory ${file} cannot be read: ${reason(error)}`, hint, error)
-  }
-}
-
-function reason(error: unknown): string {
-  if (hasErrno(error, 'ENOENT')) return 'no such file'
-  if (hasErrno(error, 'EACCES')) return 'permission denied'
-  return messageOf(error)
+  const next =
+    'Name your inventory with -i FILE. To write one: migrate init ADDRESS, with the address of a server. To practise without a cluster: migrate lab up'
+  // A named pipe would wait for a writer.
+  if (unlessThrown(() => statSync(resolve(file)))?.isFile() === false)
+    throw new InputError(`the inventory ${file} is not a file`, { next })
+  return readNamed(resolve(file), refuseOthers, next, `the inventory ${file}`)
 }
 
 function resolvePath(base: string, name: string): string {
@@ -202,18 +191,14 @@ function unexpandedStateDir({ stateDir }: InventoryFile, absolute: (name: string
 
 /** Files of the inventory that can't be read, or that others can change. */
 function unreadableSshFiles(inventory: InventoryFile, absolute: (name: string) => string): Problem[] {
-  const named: { path: Path; file: string }[] = []
-  const collect = (ssh: InventoryFile['ssh'], base: Path) => {
-    if (ssh.identityFile !== undefined) named.push({ path: [...base, 'identityFile'], file: ssh.identityFile })
-    if (ssh.configFile !== undefined) named.push({ path: [...base, 'configFile'], file: ssh.configFile })
-    for (const [index, file] of asList(ssh.knownHostsFile ?? []).entries()) {
-      const isList = typeof ssh.knownHostsFile !== 'string'
-      named.push({ path: [...base, 'knownHostsFile', ...(isList ? [index] : [])], file })
-    }
-  }
-  collect(inventory.ssh, ['ssh'])
-  for (const [index, node] of inventory.nodes.entries()) if (node.ssh) collect(node.ssh, ['nodes', index, 'ssh'])
-  return named.flatMap(({ path, file }) => unreadable(path, file, absolute))
+  const unreadableOf = ({ identityFile, configFile, knownHostsFile }: InventoryFile['ssh'], base: Path) =>
+    Object.entries(defined({ identityFile, configFile, knownHostsFile })).flatMap(([key, named]) =>
+      typeof named === 'string'
+        ? unreadable([...base, key], named, absolute)
+        : named.flatMap((file, index) => unreadable([...base, key, index], file, absolute)),
+    )
+  const ofNodes = inventory.nodes.flatMap(({ ssh = {} }, index) => unreadableOf(ssh, ['nodes', index, 'ssh']))
+  return [...unreadableOf(inventory.ssh, ['ssh']), ...ofNodes]
 }
 
 const unreadableChart = ({ cilium: { chart } }: InventoryFile, absolute: (name: string) => string): Problem[] =>
@@ -236,6 +221,6 @@ function unreadable(path: Path, file: string, absolute: (name: string) => string
   } catch (error) {
     if (error instanceof InputError) return [{ path, text: [error.message, error.context.next].join('. ') }]
     if (isForShell(file)) return [{ path, text: notExpanded }]
-    return [{ path, text: `${absolute(file)} cannot be read: ${reason(error)}` }]
+    return [{ path, text: `${absolute(file)} cannot be read: ${whyUnreadable(error)}` }]
   }
 }

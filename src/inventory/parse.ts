@@ -1,15 +1,14 @@
 import ipaddr from 'ipaddr.js'
-import { z } from 'zod'
 import { limits, refusePast } from '../base/files/limits.ts'
 import { textOf } from '../base/files/text.ts'
 import { mistakes, parseYamlFile } from '../base/files/yaml.ts'
 import { memoized } from '../base/yaml-text.ts'
 import { refuseLaterFormat } from '../engine/formats.ts'
 import { parseMove } from './move.ts'
-import { describe, fromIssues, type KeySchema, type Problem } from './problems.ts'
+import { checkedBy, keysOf, type Problem, problemsError } from './problems.ts'
 import { type InventoryFile, inventorySchema } from './schema.ts'
 
-export const inventoryKeys = z.toJSONSchema(inventorySchema, { io: 'input' }) as KeySchema
+export const inventoryKeys = keysOf(inventorySchema)
 
 export function isInventory(value: unknown): boolean {
   const { data } = inventorySchema.safeParse(value)
@@ -30,8 +29,7 @@ export function parseInventory(bytes: Uint8Array, file: string, extra: ExtraRule
   const inventory = bySchema(text, file)
   const problems = [...contradictions(inventory), ...extra(inventory)]
   if (problems.length === 0) return inventory
-  const { document, lines } = parseYamlFile(text, file, adviceFor(file))
-  throw mistakes(describe(file, lines, document, problems), adviceFor(file))
+  throw problemsError(parseYamlFile(text, file), problems, adviceFor(file))
 }
 
 const adviceFor = (file: string): string => `Fix ${file}. docs/inventory.md explains every key`
@@ -39,20 +37,15 @@ const adviceFor = (file: string): string => `Fix ${file}. docs/inventory.md expl
 /** Each call of the library reads the inventory again. */
 const bySchema = memoized((text, file): InventoryFile => {
   const next = adviceFor(file)
-  const { value, helmValue, document, lines } = parseYamlFile(text, file, next)
+  const yaml = parseYamlFile(text, file, next)
+  const { value } = yaml
   if (value === null) throw mistakes([`${file}:1:1 the file is empty; expected an inventory`], next)
   refuseLaterFormat('inventory', file, value)
   const { nodes } = Object(value)
   if (Array.isArray(nodes)) refusePast(limits.hosts, nodes.length, file)
-
-  const checked = (candidate: unknown): InventoryFile => {
-    const { data, error } = inventorySchema.safeParse(candidate)
-    if (error === undefined) return data
-    throw mistakes(describe(file, lines, document, fromIssues(error.issues, candidate, inventoryKeys)), next)
-  }
-  const plain = checked(value)
-  const { values = {} } = Object(helmValue()).cilium
-  return checked({ ...plain, cilium: { ...plain.cilium, values } })
+  const plain = checkedBy(inventorySchema, yaml, next)
+  const { values = {} } = Object(yaml.helmValue()).cilium
+  return checkedBy(inventorySchema, yaml, next, { ...plain, cilium: { ...plain.cilium, values } })
 })
 
 /**
@@ -108,20 +101,12 @@ function approvers({ approvals }: InventoryFile): Problem[] {
   const names = Object.keys(keys)
   const owner = (key: string | undefined) => names.find((name) => keys[name] === key)
   const twice = names.filter((name) => owner(keys[name]) !== name)
-  return [
-    ...twice.map((name) => ({
-      path: ['approvals', 'keys', name],
-      text: `${owner(keys[name])} has the same key; one person can't approve twice`,
-    })),
-    ...(needed > names.length
-      ? [
-          {
-            path: ['approvals', 'needed'],
-            text: `approvals.keys lists only ${names.length}; expected at most ${names.length}`,
-          },
-        ]
-      : []),
-  ]
+  const problems = twice.map((name) => ({
+    path: ['approvals', 'keys', name],
+    text: `${owner(keys[name])} has the same key; one person can't approve twice`,
+  }))
+  const text = `approvals.keys lists only ${names.length}; expected at most ${names.length}`
+  return needed > names.length ? [...problems, { path: ['approvals', 'needed'], text }] : problems
 }
 
 function ranges({ nodes, cilium }: InventoryFile): Problem[] {

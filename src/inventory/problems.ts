@@ -1,6 +1,6 @@
-import { type Document, isCollection, isMap, isScalar, type LineCounter, stringify } from 'yaml'
-import type { z } from 'zod'
-import { shorten } from '../base/files/yaml.ts'
+import { type Document, isCollection, isMap, isScalar, stringify } from 'yaml'
+import { z } from 'zod'
+import { mistakes, shorten, type YamlFile } from '../base/files/yaml.ts'
 
 export type Path = readonly (string | number)[]
 
@@ -50,9 +50,9 @@ function hasRange(value: unknown): value is { range: [number, number, number] } 
 /** Finding a key's place takes a look at all keys beside it. */
 const mostProblems = 1000
 
-/** `file:line:column key: text`, in the order of the file. */
-export function describe(file: string, lines: LineCounter, document: Document, problems: readonly Problem[]): string[] {
-  return problems
+/** One error with a line for each problem, in the order of the file: `file:line:column key: text`. */
+export function problemsError({ file, lines, document }: YamlFile, problems: readonly Problem[], next: string) {
+  const described = problems
     .slice(0, mostProblems)
     .map((problem) => ({ problem, offset: offsetOf(document, problem.path, problem.key === true) }))
     .sort((a, b) => a.offset - b.offset)
@@ -61,6 +61,7 @@ export function describe(file: string, lines: LineCounter, document: Document, p
       const name = pathName(problem.path)
       return `${file}:${Math.max(line, 1)}:${Math.max(col, 1)} ${name === '' ? '' : `${name}: `}${problem.text}`
     })
+  return mistakes(described, next)
 }
 
 /** The value at a path, or undefined. */
@@ -127,8 +128,17 @@ const schemaAt = (schema: KeySchema, path: Path): KeySchema | undefined =>
     schema,
   )
 
-/** Zod's issues as problems. `schema` is the inventory's JSON Schema: it has the known keys and the examples. */
-export function fromIssues(issues: readonly z.core.$ZodIssue[], value: unknown, schema: KeySchema): Problem[] {
+/** The schema as JSON Schema, which has the known keys and the examples. */
+export const keysOf = (schema: z.ZodType) => z.toJSONSchema(schema, { io: 'input' }) as KeySchema
+
+/** The value of a file, by its schema. @throws InputError with the place and the key of each mistake */
+export function checkedBy<T>(schema: z.ZodType<T>, yaml: YamlFile, next: string, value = yaml.value): T {
+  const { data, error } = schema.safeParse(value)
+  if (error === undefined) return data
+  throw problemsError(yaml, fromIssues(error.issues, value, keysOf(schema)), next)
+}
+
+function fromIssues(issues: readonly z.core.$ZodIssue[], value: unknown, schema: KeySchema): Problem[] {
   return issues.slice(0, mostProblems).flatMap((issue): Problem[] => {
     const path = issue.path.map((part) => (typeof part === 'symbol' ? String(part) : part))
     const here = schemaAt(schema, path)
@@ -145,24 +155,13 @@ export function fromIssues(issues: readonly z.core.$ZodIssue[], value: unknown, 
   })
 }
 
-/** The number of edits that turn one word into the other: insert, delete, replace, swap neighbours. */
-export function editDistance(from: string, to: string): number {
-  let beforeLast: number[] = []
-  let last = Array.from({ length: to.length + 1 }, (_, column) => column)
-  for (let i = 1; i <= from.length; i++) {
-    const row = [i]
-    for (let j = 1; j <= to.length; j++) {
-      const same = from[i - 1] === to[j - 1]
-      let cost = Math.min((last[j] ?? 0) + 1, (row[j - 1] ?? 0) + 1, (last[j - 1] ?? 0) + (same ? 0 : 1))
-      if (i > 1 && j > 1 && from[i - 1] === to[j - 2] && from[i - 2] === to[j - 1]) {
-        cost = Math.min(cost, (beforeLast[j - 2] ?? 0) + 1)
-      }
-      row.push(cost)
-    }
-    beforeLast = last
-    last = row
-  }
-  return last[to.length] ?? 0
+/** Whether exactly one slip turns one word into the other: a letter more, less or other, or neighbours swapped. */
+export function isOneSlip(a: string, b: string): boolean {
+  let at = 0
+  while (at < a.length && a[at] === b[at]) at++
+  const sameAfter = (inA: number, inB: number) => a.slice(at + inA) === b.slice(at + inB)
+  const isSwap = a[at] === b[at + 1] && a[at + 1] === b[at] && sameAfter(2, 2)
+  return a !== b && (sameAfter(1, 1) || sameAfter(1, 0) || sameAfter(0, 1) || isSwap)
 }
 
 /** `enableIPv4Masquerade` has `enable`, `ipv4` and `masquerade`. */
@@ -180,7 +179,7 @@ export function suggest(key: string, known: readonly string[]): string | null {
   const isSlipOf = (other: string): boolean => {
     const strange = wordsOfKey(key).filter((word) => !wordsOfKey(other).includes(word))
     return (
-      editDistance(plain(key), plain(other)) === 1 &&
+      isOneSlip(plain(key), plain(other)) &&
       digitsOf(key) === digitsOf(other) &&
       // `ip` is no slip for `id`, and neither is `node` for `mode` if a key has each.
       strange.every((word) => word.length > 2 && (!vocabulary.has(word) || plain(other).includes(`${word}s`)))

@@ -1,6 +1,5 @@
-import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { editDistance, suggest } from '../../src/inventory/problems.ts'
+import { isOneSlip, suggest } from '../../src/inventory/problems.ts'
 
 test('similar words are suggested, others are not', () => {
   const keys = ['address', 'identityFile', 'knownHostsFile', 'role', 'name']
@@ -20,13 +19,10 @@ test.each([
   expect(suggest(key, known)).toBeNull()
 })
 
-test('the edit distance is symmetric, and zero only for equal words', async () => {
-  const word = fc.string({ maxLength: 12 })
-  await fc.assert(
-    fc.property(word, word, (a, b) => {
-      expect(editDistance(a, b)).toBe(editDistance(b, a))
-      expect(editDistance(a, b) === 0).toBe(a === b)
-      expect(editDistance(a, b)).toBeLessThanOrEqual(Math.max(a.length, b.length))
-    }),
-  )
+test.each([
+  [true, ['prt', 'ort', 'por', 'pott', 'xort', 'oprt', 'potr', 'ports']],
+  [false, ['port', 'pt', 'trop', 'optr', 'portal', '']],
+])('one slip away from "port", in both directions: %s', (expected, words) => {
+  for (const word of words)
+    expect([isOneSlip(word, 'port'), isOneSlip('port', word)], word).toEqual([expected, expected])
 })

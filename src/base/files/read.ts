@@ -1,5 +1,6 @@
 /** The one reader of the files that people give us. It checks a file's limits before anything is parsed. */
 import { closeSync, fstatSync, openSync, readFileSync, readSync, type Stats } from 'node:fs'
+import { hasErrno, InputError, MigrateError, messageOf } from '../errors.ts'
 import { type Limit, limits, refusePast } from './limits.ts'
 import { encodingOf } from './text.ts'
 
@@ -12,6 +13,21 @@ type Count = (chunk: Uint8Array) => void
  * @throws InputError past a limit; the system's error when it cannot be read
  */
 export const readWritten = (path: string, check?: Check): Buffer => read(path, limits.yamlBytes, () => {}, check)
+
+export function whyUnreadable(error: unknown): string {
+  if (hasErrno(error, 'ENOENT')) return 'no such file'
+  return hasErrno(error, 'EACCES') ? 'permission denied' : messageOf(error)
+}
+
+/** `readWritten` for a file that a person has named. @throws InputError, with `next` when it cannot be read */
+export function readNamed(path: string, check: Check, next: string, name = path): Buffer {
+  try {
+    return readWritten(path, check)
+  } catch (error) {
+    if (error instanceof MigrateError) throw error
+    throw new InputError(`${name} cannot be read: ${whyUnreadable(error)}`, { next }, error)
+  }
+}
 
 /**
  * A file that `migrate` saved: JSON, or lines of it.

@@ -5,6 +5,8 @@ import { lineAt } from './text.ts'
 import { yamlValue } from './yaml-value.ts'
 
 export interface YamlFile {
+  /** Its name, for errors. */
+  file: string
   value: unknown
   /** The value as helm reads the same text. */
   helmValue(): unknown
@@ -22,33 +24,22 @@ export function mistakes(lines: readonly string[], next: string): InputError {
   return new InputError(shown.join('\n'), { next })
 }
 
-/** What becomes of a key that its map has already. helm takes the last. */
-type Repeats = 'refused' | 'last wins'
+interface Form {
+  /** The file may have several documents. */
+  several?: true
+  /** Of a key that its map has already, the last wins, as for helm. Otherwise that is a mistake. */
+  lastWins?: true
+}
 
 /**
  * Parses a YAML or JSON file that a person wrote. An empty one has the value null.
  * @throws InputError past a limit, or with `file:line:column` of each mistake. No value is quoted: it may be a secret
  */
-export function parseYamlFile(
-  text: string,
-  file: string,
-  next = `Fix ${file}`,
-  repeats: Repeats = 'refused',
-): YamlFile {
-  return parseDocuments(text, file, next, 'one', repeats)[0]
-}
+export const parseYamlFile = (text: string, file: string, next = `Fix ${file}`, form: Form = {}): YamlFile =>
+  parseYamlFiles(text, file, next, form)[0]
 
-/** The same for a file that may have several documents. */
-export const parseYamlFiles = (text: string, file: string, next: string, repeats: Repeats): YamlFile[] =>
-  parseDocuments(text, file, next, 'several', repeats)
-
-function parseDocuments(
-  text: string,
-  file: string,
-  next: string,
-  count: 'one' | 'several',
-  repeats: Repeats,
-): [YamlFile, ...YamlFile[]] {
+/** The same, with each document. */
+export function parseYamlFiles(text: string, file: string, next: string, form: Form): [YamlFile, ...YamlFile[]] {
   refusePast(limits.yamlLines, lineAt(text, text.length - 1), file)
   const lines = new LineCounter()
   const where = (offset: number) => {
@@ -59,8 +50,7 @@ function parseDocuments(
   const wrong = (offset: number, what: string) => void found.push(`${where(offset)} ${what}`)
   const valueAs = ({ contents }: Document, asHelm: boolean) => {
     const twice = (offset: number, key: string) => wrong(offset, `${shorten(key)}: this key appears twice; remove one`)
-    const value =
-      found.length === 0 && yamlValue(contents, { asHelm, where, wrong, ...(repeats === 'refused' && { twice }) })
+    const value = found.length === 0 && yamlValue(contents, { asHelm, where, wrong, ...(!form.lastWins && { twice }) })
     if (found.length > 0) throw mistakes(found, next)
     return value
   }
@@ -76,11 +66,12 @@ function parseDocuments(
   for (const error of tab === undefined ? document.errors : [tab]) wrong(error.pos[0], advice(error, text))
   // A `---` at the end begins a document with nothing in it.
   const further = others.filter(({ contents }) => contents !== null && contents.range[0] !== contents.range[1])
-  if (further[0] !== undefined && count === 'one')
+  if (further[0] !== undefined && !form.several)
     wrong(further[0].range[0], 'a second YAML document begins here; expected one in a file')
   else refusePast(limits.yamlDocuments, further.length + 1, file)
   for (const { errors } of others) for (const error of errors) wrong(error.pos[0], advice(error, text))
   const read = (one: Document) => ({
+    file,
     value: valueAs(one, false),
     helmValue: () => valueAs(one, true),
     document: one,

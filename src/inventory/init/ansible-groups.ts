@@ -3,7 +3,7 @@ import { isIP } from 'node:net'
 import { limits, refusePast } from '../../base/files/limits.ts'
 import { mistakes, shorten, type YamlFile } from '../../base/files/yaml.ts'
 import { isMembers } from '../../base/files/yaml-value.ts'
-import { describe, type Path, type Problem } from '../problems.ts'
+import { type Path, type Problem, problemsError } from '../problems.ts'
 
 export type Vars = Readonly<Record<string, unknown>>
 
@@ -132,8 +132,8 @@ const hasSlid = ([key, value]: [string, unknown]): boolean =>
  * The YAML form: groups with `hosts`, `children` and `vars`. A line that is indented wrongly is often valid YAML.
  * @throws InputError with each key that is wrong
  */
-export function yamlGroups({ value, document, lines }: YamlFile, file: string): Groups {
-  const { groups, group, addHosts } = collection(file)
+export function yamlGroups(yaml: YamlFile): Groups {
+  const { groups, group, addHosts } = collection(yaml.file)
   const problems: Problem[] = []
   const wrong = (path: Path, text: string) => problems.push({ path, key: true, text })
   const misplaced = (path: Path, expected: string) => wrong(path, `expected ${expected}; check the indentation`)
@@ -177,7 +177,7 @@ export function yamlGroups({ value, document, lines }: YamlFile, file: string): 
     if (mistake !== null) wrong(path, mistake)
   }
 
-  for (const [name, content] of entriesAt([], value, "an inventory's groups")) readGroup([name], name, content)
-  if (problems.length > 0) throw mistakes(describe(file, lines, document, problems), adviceFor(file))
+  for (const [name, content] of entriesAt([], yaml.value, "an inventory's groups")) readGroup([name], name, content)
+  if (problems.length > 0) throw problemsError(yaml, problems, adviceFor(yaml.file))
   return groups
 }

@@ -1,7 +1,7 @@
-import { resolve } from 'node:path'
+import { defined } from '../../base/defined.ts'
 import { limits, refusePast } from '../../base/files/limits.ts'
 import type { Groups, Vars } from './ansible-groups.ts'
-import { type Host, isLocal } from './hosts.ts'
+import { type Host, isLocal, keyFileOf } from './hosts.ts'
 
 /*
  * Ansible's inventories, as far as they say how ssh reaches a host: docs.ansible.com/ansible/latest/inventory_guide. Templates
@@ -87,16 +87,11 @@ function hostFrom(name: string, vars: Vars): Host {
   const port = settingOf('ansible_port', 'ansible_ssh_port') ?? portInName
   const key = settingOf('ansible_ssh_private_key_file', 'ansible_private_key_file')
   const options = `${settingOf('ansible_ssh_common_args') ?? ''} ${settingOf('ansible_ssh_extra_args') ?? ''}`
-  const jump = /(?:ProxyJump[= ]|-J\s*)["']?([^\s"']+)/i.exec(options)?.[1]
+  const proxyJump = /(?:ProxyJump[= ]|-J\s*)["']?([^\s"']+)/i.exec(options)?.[1]
   return {
     name,
     address: settingOf('ansible_host', 'ansible_ssh_host') ?? address.replace(/^\[(.+)\]$/, '$1'),
-    ssh: {
-      ...(user === undefined ? {} : { user }),
-      ...(port === undefined ? {} : { port: Number(port) }),
-      ...(key === undefined ? {} : { identityFile: key.startsWith('~') ? key : resolve(key) }),
-      ...(jump === undefined ? {} : { proxyJump: jump }),
-    },
+    ssh: defined({ user, port: port === undefined ? port : Number(port), identityFile: keyFileOf(key), proxyJump }),
     ...(isUnread
       ? { note: `${name}: its ansible_host is a template or in a vault, so the host's name is used as its SSH address` }
       : {}),

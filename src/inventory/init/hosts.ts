@@ -1,3 +1,4 @@
+import { resolve } from 'node:path'
 import { parseHop } from '../../access/ssh/ssh-config.ts'
 import type { InventoryFile } from '../schema.ts'
 
@@ -20,3 +21,6 @@ export function hostOf(text: string): Host | null {
 }
 
 export const isLocal = (address: string): boolean => address === 'localhost' || /^(127\.|::1$)/.test(address)
+
+/** Absolute, because the inventory may be written into another folder. */
+export const keyFileOf = (path?: string) => (path === undefined || path.startsWith('~') ? path : resolve(path))

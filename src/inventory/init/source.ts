@@ -1,9 +1,10 @@
 import { existsSync, readdirSync, statSync } from 'node:fs'
-import { dirname, join, resolve } from 'node:path'
+import { dirname, join } from 'node:path'
 import { z } from 'zod'
-import { InputError, messageOf } from '../../base/errors.ts'
+import { defined } from '../../base/defined.ts'
+import { InputError, unlessThrown } from '../../base/errors.ts'
 import { limits, refusePast } from '../../base/files/limits.ts'
-import { readWritten } from '../../base/files/read.ts'
+import { readNamed } from '../../base/files/read.ts'
 import { lineAt, textOf } from '../../base/files/text.ts'
 import { parseYamlFile, shorten } from '../../base/files/yaml.ts'
 import { isMembers } from '../../base/files/yaml-value.ts'
@@ -12,7 +13,7 @@ import { refuseOthers } from '../../engine/own-file.ts'
 import { isHost } from '../schema.ts'
 import { ansibleHosts } from './ansible.ts'
 import { type Groups, iniGroups, yamlGroups } from './ansible-groups.ts'
-import { type Host, hostOf, isLocal } from './hosts.ts'
+import { type Host, hostOf, isLocal, keyFileOf } from './hosts.ts'
 
 /** Where the cluster's nodes are found: through the API of a kubeconfig, or through one of these hosts. */
 export type Source = { kind: 'kubeconfig'; file: string; text: string } | { kind: 'hosts'; hosts: readonly Host[] }
@@ -43,7 +44,7 @@ function readFile(file: string): Source {
   const yaml = parseYamlFile(text, file)
   const { value } = yaml
   if (isKubeconfig(value)) return { kind: 'kubeconfig', file, text }
-  return checked(file, k3supHosts(value) ?? k0sctlHosts(value) ?? hostsOfAnsible(file, yamlGroups(yaml, file)))
+  return checked(file, k3supHosts(value) ?? k0sctlHosts(value) ?? hostsOfAnsible(file, yamlGroups(yaml)))
 }
 
 /** By its name or its first line, never by whether it parses: a broken YAML file, read as INI, has a host in each line. */
@@ -67,16 +68,11 @@ function checked(file: string, hosts: readonly Host[]): Source {
 
 /** A kubeconfig names commands to run, and the others name hosts and keys: nobody else may be able to change them. */
 function readOwn(file: string): string {
-  try {
-    if (statSync(file).isDirectory())
-      throw new InputError(`${file} is a folder`, {
-        next: 'Name the file in that folder that lists the hosts, such as hosts.ini',
-      })
-    return textOf(readWritten(file, refuseOthers), file)
-  } catch (error) {
-    if (error instanceof InputError) throw error
-    throw new InputError(`${file} cannot be read: ${messageOf(error)}`, { next }, error)
-  }
+  if (unlessThrown(() => statSync(file))?.isDirectory())
+    throw new InputError(`${file} is a folder`, {
+      next: 'Name the file in that folder that lists the hosts, such as hosts.ini',
+    })
+  return textOf(readNamed(file, refuseOthers, next), file)
 }
 
 /** Also one that lacks a part, so that the error is about that. */
@@ -114,18 +110,10 @@ function k0sctlHosts(value: unknown): Host[] | null {
       if (settings === undefined || isLocal(settings.address)) return []
       const { address, user, port, keyPath } = settings
       const bastion = ssh?.bastion
-      const jump = bastion && `${bastion.user ?? 'root'}@${bastion.address}:${bastion.port ?? 22}`
-      return {
-        name: null,
-        address,
-        // k0sctl's own defaults.
-        ssh: {
-          ...(user === undefined && ssh === undefined ? {} : { user: user ?? 'root' }),
-          ...(port === undefined ? {} : { port }),
-          ...(keyPath === undefined ? {} : { identityFile: keyPath.startsWith('~') ? keyPath : resolve(keyPath) }),
-          ...(jump === undefined ? {} : { proxyJump: jump }),
-        },
-      }
+      const proxyJump = bastion && `${bastion.user ?? 'root'}@${bastion.address}:${bastion.port ?? 22}`
+      // root is k0sctl's own default.
+      const own = { user: user ?? (ssh && 'root'), port, identityFile: keyFileOf(keyPath), proxyJump }
+      return { name: null, address, ssh: defined(own) }
     })
 }
 

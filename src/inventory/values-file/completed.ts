@@ -1,12 +1,11 @@
 /** A person's values file, of whichever kind, with more values in it. */
 import { isDeepStrictEqual } from 'node:util'
 import { InputError } from '../../base/errors.ts'
-import { parseYamlFiles } from '../../base/files/yaml.ts'
 import { type Entry, withEntries, withValueIn } from '../../base/yaml-entries.ts'
 import { parseYaml } from '../../base/yaml-text.ts'
 import { type Path, valueAt } from '../problems.ts'
 import { holdersOfCilium, valuesMapOf } from './holders.ts'
-import { parseValuesFile } from './parse.ts'
+import { documentsOf, parseValuesFile } from './parse.ts'
 import { isValues, type Wanted } from './wanted.ts'
 
 /** Where a document may have its values. First the places that it uses, and of these the one that wins. */
@@ -30,8 +29,8 @@ function under(home: Path, values: unknown, entries: readonly Entry[]): Entry[][
 
 /** The file with the entries in each place that may be the right one. */
 function* drafts(text: string, file: string, entries: readonly Entry[]): Generator<string> {
-  for (const [index, yaml] of parseYamlFiles(text, file, '', 'last wins').entries()) {
-    const place = { index, value: yaml.helmValue() }
+  for (const [index, document] of documentsOf(text, file).entries()) {
+    const place = { index, value: document.value }
     for (const home of homesIn(place.value)) {
       const held = valueAt(place.value, home) ?? (takesText(home) ? '' : {})
       if (typeof held !== 'string') {
@@ -63,8 +62,7 @@ function gives(draft: string, file: string, values: unknown): boolean {
  * @returns null: it has no place for a version
  */
 export function withChartVersion(text: string, file: string, version: string): string | null {
-  for (const [index, yaml] of parseYamlFiles(text, file, '', 'last wins').entries()) {
-    const value = yaml.helmValue()
+  for (const [index, { value }] of documentsOf(text, file).entries()) {
     const path = holdersOfCilium(value)[0]?.version
     // With Flux's `chartRef`, another object has the version.
     if (!path || !valueAt(value, path.slice(0, -1)) || valueAt(value, ['kind']) === 'HelmChartConfig') continue
@@ -89,6 +87,4 @@ export function completedFile(text: string, { file, values }: Wanted, entries: r
 
 /** Whether the file has Cilium's values in an Application of Argo CD. */
 export const isApplication = (text: string, file: string): boolean =>
-  parseYamlFiles(text, file, '', 'last wins')
-    .map((yaml) => yaml.helmValue())
-    .some((document) => valueAt(document, ['kind']) === 'Application' && holdersOfCilium(document).length > 0)
+  documentsOf(text, file).some(({ value }) => valueAt(value, ['kind']) === 'Application' && holdersOfCilium(value)[0])

@@ -3,8 +3,7 @@ import { isMap, isScalar, isSeq, type LineCounter } from 'yaml'
 import { InputError } from '../../base/errors.ts'
 import { textOf } from '../../base/files/text.ts'
 import { mistakes, parseYamlFile, parseYamlFiles, shorten, type YamlFile } from '../../base/files/yaml.ts'
-import type { Json } from '../../engine/json.ts'
-import { describe, offsetOf, type Path, valueAt } from '../problems.ts'
+import { offsetOf, type Path, problemsError, valueAt } from '../problems.ts'
 import { dataOf, type Holder, holdersOfCilium, usualValuesKey, valuesMapOf } from './holders.ts'
 import { hiddenTemplateLine, placeholdersIn, templateLine } from './placeholders.ts'
 import { isValues, merged, placeOf, type Stated, type Wanted } from './wanted.ts'
@@ -12,21 +11,18 @@ import { isValues, merged, placeOf, type Stated, type Wanted } from './wanted.ts
 type Layer = Pick<Wanted, 'values' | 'lines'> & { repeated: Stated[] }
 type Found = Layer & Pick<Wanted, 'release'>
 
-/** One document of the file, with what helm reads in it. */
-interface Source {
-  file: string
-  yaml: YamlFile
-  value: unknown
-}
+/** One document of the file. Its value is what helm reads in it. */
+type Source = YamlFile
 
 const nextFor = (file: string) => `Fix ${file}, or name another file as cilium.valuesFile. See docs/values.md`
-const sourceOf = (file: string, yaml: YamlFile): Source => ({ file, yaml, value: yaml.helmValue() })
-const lineIn = ({ yaml }: Source, path: Path): number =>
-  yaml.lines.linePos(
-    path.length === 0 ? (yaml.document.contents?.range?.[0] ?? 0) : offsetOf(yaml.document, path, true),
-  ).line || 1
-const wrong = ({ file, yaml }: Source, path: Path, text: string): InputError =>
-  mistakes(describe(file, yaml.lines, yaml.document, [{ path, text, key: true }]), nextFor(file))
+const asHelm = (yaml: YamlFile): Source => ({ ...yaml, value: yaml.helmValue() })
+const lineIn = ({ lines, document }: Source, path: Path): number =>
+  lines.linePos(path.length === 0 ? (document.contents?.range?.[0] ?? 0) : offsetOf(document, path, true)).line || 1
+const wrong = (source: Source, path: Path, text: string): InputError =>
+  problemsError(source, [{ path, text, key: true }], nextFor(source.file))
+
+export const documentsOf = (text: string, file: string): Source[] =>
+  parseYamlFiles(text, file, nextFor(file), { several: true, lastWins: true }).map(asHelm)
 
 /**
  * Finds the values of Cilium's chart in a file as people keep it.
@@ -43,8 +39,7 @@ export function parseValuesFile(bytes: Uint8Array, file: string): Wanted {
   if (hidden !== undefined) throw template(hidden)
   let found: Found
   try {
-    const sources = parseYamlFiles(text, file, nextFor(file), 'last wins').map((yaml) => sourceOf(file, yaml))
-    found = chosen(file, sources)
+    found = chosen(file, documentsOf(text, file))
   } catch (error) {
     const isBroken = error instanceof InputError && /not valid YAML|cannot be a key/.test(error.message)
     const line = isBroken ? templateLine(text) : undefined
@@ -52,19 +47,12 @@ export function parseValuesFile(bytes: Uint8Array, file: string): Wanted {
   }
   const { repeated, ...rest } = found
   const wanted = { file, ...rest, ...(repeated.length > 0 && { repeated: repeated.slice(0, 20) }) }
-  const open = [...placeholdersIn(wanted.values), ...nonJson(wanted.values)]
+  const open = placeholdersIn(wanted.values)
   if (open.length === 0) return wanted
   throw mistakes(
     open.map(([path, what]) => `${placeOf(wanted, path)} ${shorten(path)}: ${what}`),
     `migrate does not fill in placeholders. Fix ${file}, or name a copy with the real values as cilium.valuesFile`,
   )
-}
-
-const nonJson = (value: Json, path = ''): [string, string][] => {
-  if (typeof value === 'number' && !Number.isFinite(value))
-    return [[path.slice(1), 'helm does not accept .inf or .nan']]
-  if (typeof value !== 'object' || value === null) return []
-  return Object.entries(value).flatMap(([key, one]) => nonJson(one, `${path}.${key}`))
 }
 
 const isAnsible = (value: unknown): boolean => Array.isArray(value) && value.some(isValues)
@@ -166,7 +154,7 @@ function held(source: Source, holder: Holder, sources: readonly Source[]): Found
     const path = paths.find((one) => one !== undefined && at(one) !== undefined)
     if (path === undefined) return {}
     // 1.20 is a number for YAML.
-    const node = source.yaml.document.getIn(path, true)
+    const node = source.document.getIn(path, true)
     const text = (isScalar(node) ? node.source : undefined) ?? String(at(path))
     return { [key]: { text: shorten(text), line: lineIn(source, path) } }
   }
@@ -201,18 +189,18 @@ function unwrapped(layer: Layer): Layer {
 
 /** The values at a path: a map, or a text with one. */
 function layerAt(source: Source, path: Path): Layer {
-  const { file, yaml } = source
+  const { file, document } = source
   const value = valueAt(source.value, path)
-  const node = path.length === 0 ? yaml.document.contents : yaml.document.getIn(path, true)
+  const node = path.length === 0 ? document.contents : document.getIn(path, true)
   if (isValues(value)) {
-    const lines = linesIn(node, yaml.lines)
+    const lines = linesIn(node, source.lines)
     return { values: value, lines: Object.fromEntries(lines), repeated: repeatedIn(lines) }
   }
   if (typeof value !== 'string' || path.length === 0)
     throw wrong(source, path, "expected a map (key: value) with Cilium's values")
   // With blank lines before it, the text's lines have the numbers that they have in the file.
   const line = lineIn(source, path)
-  const inner = sourceOf(file, parseYamlFile('\n'.repeat(line) + value, file, nextFor(file), 'last wins'))
+  const inner = asHelm(parseYamlFile('\n'.repeat(line) + value, file, nextFor(file), { lastWins: true }))
   if (inner.value === null) return { values: {}, lines: {}, repeated: [] }
   const layer = layerAt(inner, [])
   if (isScalar(node) && /^BLOCK/.test(node.type ?? '')) return layer

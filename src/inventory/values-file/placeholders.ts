@@ -12,10 +12,11 @@ const kinds: readonly [pattern: RegExp, what: string][] = [
 /** Shells, Prometheus and injectors have their own use for these signs. */
 const takenAsWritten = /(^|\.)(command|args|\w*Script|\w*[aA]nnotations|\w*[rR]elabelings|rules)\./
 
-/** The paths of the values that hold a placeholder, each with what it is. */
+/** The paths of the values that hold a placeholder or a number that JSON lacks, each with what it is. */
 export function placeholdersIn(value: Json, path = ''): [path: string, what: string][] {
   if (typeof value === 'object' && value !== null)
     return Object.entries(value).flatMap(([key, one]) => placeholdersIn(one, path === '' ? key : `${path}.${key}`))
+  if (typeof value === 'number' && !Number.isFinite(value)) return [[path, 'helm does not accept .inf or .nan']]
   if (typeof value !== 'string') return []
   // Cilium's own annotations hold addresses and names.
   if (takenAsWritten.test(`${path}.`) && !/cilium/.test(path)) return []
