@@ -2,6 +2,7 @@ import type { KubeApi } from '../access/kube/api.ts'
 import { readKube } from '../access/kube/read.ts'
 import { UnknownOutcomeError, UnreachableError } from '../access/ssh/errors.ts'
 import type { Nodes } from '../access/ssh/node.ts'
+import { defined } from '../base/defined.ts'
 import { FailedError, InputError, messageOf } from '../base/errors.ts'
 import { readBalancers } from '../changes/load-balancer/read.ts'
 import { readInstallation } from '../cluster/cilium/installation.ts'
@@ -20,38 +21,21 @@ import type { OperatorFacts } from './operator.ts'
 import { PassedOn } from './passed-on.ts'
 import { nodeFamilies } from './schema.ts'
 
-export interface FactsSources {
+const probes = [...probeFamilies, 'paths', 'writes', 'baseline'] as const
+
+/** Each tries something on the cluster. It gets all other facts, and the record that its result will be compared with. */
+type Probes = { [Name in (typeof probes)[number]]: (facts: Facts, before?: Facts) => Promise<Facts[Name]> }
+
+export interface FactsSources extends Probes {
   inventory: Pick<Inventory, 'spellings' | 'cluster' | 'nodes' | 'probes' | 'accept' | 'cilium'>
   nodes: Nodes
   kube: KubeApi
-  /** Tests which pods can connect to which. Gets all other facts, and the record that it will be compared with. */
-  reachability(facts: Facts, before?: Facts): Promise<NonNullable<Facts['reachability']>>
-  /** Tries the ports between the nodes. Gets all other facts. */
-  paths(facts: Facts): Promise<NonNullable<Facts['paths']>>
-  /** Tries Services from the operator's machine, as clients outside the cluster do. Gets the same as `reachability`. */
-  entrances(facts: Facts, before?: Facts): Promise<NonNullable<Facts['entrances']>>
-  /** Knocks at a few ports that the nodes' rules close. Gets the same as `reachability`. */
-  doors(facts: Facts, before?: Facts): Promise<NonNullable<Facts['doors']>>
-  /** Tries the paths into and out of the cluster from inside. Gets all other facts. */
-  ways(facts: Facts, before?: Facts): Promise<NonNullable<Facts['ways']>>
-  /** Tries small and large UDP. Gets all other facts. */
-  datagrams(facts: Facts): Promise<NonNullable<Facts['datagrams']>>
-  /** Tries the ways out of the cluster. Gets the same as `reachability`. */
-  exits(facts: Facts, before?: Facts): Promise<NonNullable<Facts['exits']>>
-  /** Tries what must hold on a migrated cluster. Gets all other facts. */
-  probed(facts: Facts): Promise<NonNullable<Facts['probed']> | null>
   /** Starts a bare sandbox on each of these nodes. Gets all other facts. */
   newPods(facts: Facts, nodes: readonly string[]): Promise<NonNullable<Facts['newPods']>>
-  /** Tries the paths of the newest baseline again. Gets all other facts. undefined: there is none. */
-  baseline(facts: Facts): Promise<Facts['baseline']>
-  /** Tries the writes of a run as dry runs. Gets all other facts. */
-  writes(facts: Facts): Promise<NonNullable<Facts['writes']>>
   /** Looks at the operator's own machine. Absent if nothing there is used. */
   operator?(): Promise<OperatorFacts>
   clock: Clock
 }
-
-const probes = [...probeFamilies, 'paths', 'writes', 'baseline'] as const
 
 const isNodeFamily = (name: string): name is NodeFamily => nodeFamilies.some((family) => family === name)
 
@@ -67,8 +51,6 @@ async function waitForAll<T>(promises: readonly Promise<T>[]): Promise<T[]> {
   }
   return settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []))
 }
-
-type NodeAnswer = { node: NodeFacts } | { silent: string; why: string }
 
 /** The node did not answer, or not completely. An unknown host key or an unexpected answer is an error of its own. */
 const isNoAnswer = (error: unknown): error is Error =>
@@ -126,14 +108,11 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         return asked.includes(name) || !previous?.nodes[name]
       }
       const names = nodeNames.filter(isWanted)
-      const readOne = async (name: string): Promise<NodeAnswer> => {
-        try {
-          return { node: await readNode(name, ofNodes, previous?.nodes[name], families.includes('whole-rules')) }
-        } catch (error) {
-          if (targets === 'answering' && isNoAnswer(error)) return { silent: name, why: error.message }
-          throw error
-        }
-      }
+      const readOne = (name: string): Promise<[string, NodeFacts | Error]> =>
+        readNode(name, ofNodes, previous?.nodes[name], families.includes('whole-rules')).then(
+          (node) => [name, node],
+          (error: unknown) => (targets === 'answering' && isNoAnswer(error) ? [name, error] : Promise.reject(error)),
+        )
       const kubeWanted = families.includes('kube') || previous === null
       const operatorWanted = families.includes('operator') || previous === null
       const askedMs = sources.clock.nowMs()
@@ -152,16 +131,17 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
       ])
       const nodes = { ...previous?.nodes }
       const silent = { ...previous?.silent }
-      for (const one of read) {
-        if ('node' in one) {
-          nodes[one.node.name] = one.node
-          delete silent[one.node.name]
+      for (const [name, answer] of read) {
+        if (answer instanceof Error) {
+          silent[name] = answer.message
+          delete nodes[name]
         } else {
-          silent[one.silent] = one.why
-          delete nodes[one.silent]
+          nodes[name] = answer
+          delete silent[name]
         }
       }
       const unprobed = sources.inventory.probes.exclude
+      const { flows, baseline, paths, entrances } = previous ?? {}
       const accepted = [...sources.inventory.accept]
       const facts: Facts = {
         format: 1,
@@ -174,17 +154,8 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
         ...(accepted.length > 0 && { accepted }),
         kube,
         reachability: previous?.reachability ?? null,
-        ...(operator === undefined ? {} : { operator }),
-        ...(obstacles === undefined ? {} : { obstacles }),
-        ...(stuck === undefined ? {} : { stuck }),
-        ...(balancers === undefined ? {} : { balancers }),
-        ...(installation === undefined ? {} : { installation }),
-        ...(needed === undefined ? {} : { needed }),
-        ...(previous?.flows === undefined ? {} : { flows: previous.flows }),
-        ...(previous?.baseline === undefined ? {} : { baseline: previous.baseline }),
+        ...defined({ operator, obstacles, stuck, balancers, installation, needed, flows, baseline, paths, entrances }),
         ...(records?.before?.worked && { worked: records.before.worked }),
-        ...(previous?.paths === undefined ? {} : { paths: previous.paths }),
-        ...(previous?.entrances === undefined ? {} : { entrances: previous.entrances }),
       }
       // Together, because each waits for attempts that time out.
       const changed = changedIn(families)
