@@ -12,7 +12,7 @@ import { buildKit, isKit, type LabK3s } from './kit.ts'
 import { labDir, type PlannedNode } from './layout.ts'
 import { createNetwork } from './links.ts'
 import type { Machine } from './machine.ts'
-import { createMachine, execIn, hiddenPrograms, hostKeysOf, powerOn } from './node.ts'
+import { createMachine, hiddenPrograms, hostKeysOf, mustExecIn, powerOn } from './node.ts'
 import type { OwnFile } from './own-file.ts'
 import type { PodNetwork } from './pod-network.ts'
 import { copyRealK3s, hasSysResource, type RealK3s } from './real-k3s.ts'
@@ -168,11 +168,7 @@ function k3sOf(
 
 /** Settings that are easier to make with the node's own programs than in its files. */
 async function finishMachine(state: LabState, node: string, sudoPassword: string, hasFirewall: boolean): Promise<void> {
-  const inside = async (argv: readonly [string, ...string[]], stdin = '', why = '') => {
-    const { code, stderr } = await execIn(state.name, node, argv, { stdin })
-    if (code !== 0)
-      throw new FailedError(`${node}: ${argv.join(' ')} failed with exit code ${code}: ${stderr.trim()}${why}`)
-  }
+  const inside = (argv: readonly [string, ...string[]], stdin = '') => mustExecIn(state.name, node, argv, stdin)
   await inside(['chpasswd'], `operatorpw:${sudoPassword}\n`)
   for (const name of ['kubectl', 'crictl', 'ctr']) await inside(['ln', '-s', 'k3s', `/usr/local/bin/${name}`])
   if (state.kit === undefined) {
@@ -191,6 +187,8 @@ async function finishMachine(state: LabState, node: string, sudoPassword: string
   // A virtual machine would lose these in a power failure.
   if (isVm(state.name, node)) await inside(['sync'])
   if (state.kit === undefined) return
-  const hint = `\nThis Node.js (${process.execPath}) needs libraries that Debian does not have by default. Use the Node.js that npm ci installs.`
-  await inside([nodeOnNodes, '--version'], '', hint)
+  await inside([nodeOnNodes, '--version']).catch(({ message }: Error) => {
+    const hint = `This Node.js (${process.execPath}) needs libraries that Debian does not have by default. Use the Node.js that npm ci installs.`
+    throw new FailedError(`${message}\n${hint}`)
+  })
 }

@@ -1,11 +1,12 @@
 import { z } from 'zod'
+import { isReady } from '../access/kube/objects.ts'
 import { FailedError } from '../base/errors.ts'
 import { type Component, isMadeBy, signsOfServing } from './components.ts'
 import { waitUntil } from './host.ts'
 import { imagesOf } from './images.ts'
 import { failureOf, keepsFailing } from './k3s-failure.ts'
 import type { PlannedNode } from './layout.ts'
-import { execIn } from './node.ts'
+import { execIn, mustExecIn } from './node.ts'
 import { type Manifest, toYaml } from './scenarios/manifests.ts'
 import type { Scenario, Workload } from './scenarios/scenario.ts'
 
@@ -21,16 +22,15 @@ interface Cluster {
   say: (line: string) => void
 }
 
-const list = <T extends z.ZodType>(item: T) => z.object({ items: z.array(item) })
 const condition = z.object({ type: z.string(), status: z.string() })
-const nodeObject = z.object({
-  metadata: z.object({ name: z.string() }),
-  status: z.object({ conditions: z.array(condition).default([]) }).default({ conditions: [] }),
-})
-const leaseObject = z.object({ metadata: z.object({ name: z.string() }) })
-const podObject = z.object({
-  metadata: z.object({ name: z.string(), namespace: z.string() }),
-  status: z.object({ phase: z.string().default('Pending'), conditions: z.array(condition).default([]) }),
+/** Of nodes, leases and pods. */
+const listSchema = z.object({
+  items: z.array(
+    z.object({
+      metadata: z.object({ name: z.string(), namespace: z.string().default('') }),
+      status: z.object({ phase: z.string().optional(), conditions: z.array(condition).default([]) }).prefault({}),
+    }),
+  ),
 })
 
 /** Starts K3s as install.sh does, the first server first, and waits until every node is Ready. */
@@ -58,11 +58,11 @@ export async function startCluster(cluster: Cluster): Promise<void> {
       everyMs: 250,
     },
     async () => {
-      const found = await get(lab, first.name, list(nodeObject), ['nodes'])
-      const ready = new Set(found?.items.filter((node) => isTrue(node, 'Ready')).map((node) => node.metadata.name))
+      const found = await get(lab, first.name, ['nodes'])
+      const ready = new Set(found?.filter(({ status }) => isReady(status.conditions)).map((node) => node.metadata.name))
       // A new node can be Ready seconds before its first heartbeat, and pre-flight blocks without one.
-      const leases = await get(lab, first.name, list(leaseObject), ['leases', '-n', 'kube-node-lease'])
-      const alive = new Set(leases?.items.map((lease) => lease.metadata.name))
+      const leases = await get(lab, first.name, ['leases', '-n', 'kube-node-lease'])
+      const alive = new Set(leases?.map((lease) => lease.metadata.name))
       missing = nodes.map((node) => node.name).filter((name) => !ready.has(name) || !alive.has(name))
       await refuseFailing(
         lab,
@@ -80,22 +80,18 @@ export async function applyWorkload(cluster: Cluster, scenario: Scenario): Promi
   const names = nodes.map((node) => node.name)
   const workload = scenario.workload(names, imagesOf(fromArchives ? await busyboxOn(lab, server) : undefined))
   say(`applying the workload: ${summary(workload)}`)
-  await apply(lab, server, workload.objects)
+  const apply = (objects: readonly Manifest[]) =>
+    mustExecIn(lab, server, ['k3s', 'kubectl', 'apply', '-f', '-'], toYaml(objects))
+  await apply(workload.objects)
   await waitForComponents(cluster)
   await waitForPods(cluster, workload.pods)
-  if (workload.trouble !== undefined) await apply(lab, server, workload.trouble)
+  if (workload.trouble !== undefined) await apply(workload.trouble)
 }
 
 function summary({ objects, trouble = [], pods }: Workload): string {
   const count = (kind: string) => [...objects, ...trouble].filter((object) => object.kind === kind).length
   const parts = [`${pods} pods in ${count('Namespace')} namespaces`, `${count('NetworkPolicy')} NetworkPolicies`]
   return [...parts, `${count('CronJob')} CronJobs`].join(', ')
-}
-
-async function apply(lab: string, server: string, objects: readonly Manifest[]): Promise<void> {
-  const applied = await execIn(lab, server, ['k3s', 'kubectl', 'apply', '-f', '-'], { stdin: toYaml(objects) })
-  if (applied.code !== 0)
-    throw new FailedError(`kubectl apply failed with exit code ${applied.code}: ${applied.stderr.trim()}`)
 }
 
 async function waitForComponents({ lab, nodes, running, patience, say }: Cluster): Promise<void> {
@@ -146,27 +142,21 @@ async function waitForPods({ lab, nodes, running, patience, say }: Cluster, pods
   say(`waiting up to ${timeoutMs / 1000} s until its pods are ready`)
   let waiting: string[] = ['any pod']
   await waitUntil({ waitingFor: () => `${waiting.join(', ')} to be ready`, timeoutMs, everyMs: 250 }, async () => {
-    const found = await get(lab, server, list(podObject), ['pods', '-A'])
+    const found = await get(lab, server, ['pods', '-A'])
     if (found === undefined) return undefined
-    if (found.items.filter(({ metadata }) => !isMadeBy(running, metadata)).length < pods) return undefined
-    const behind = found.items.filter((pod) => pod.status.phase !== 'Succeeded' && !isTrue(pod, 'Ready'))
+    if (found.filter(({ metadata }) => !isMadeBy(running, metadata)).length < pods) return undefined
+    const behind = found.filter((pod) => pod.status.phase !== 'Succeeded' && !isReady(pod.status.conditions))
     waiting = behind.map((pod) => `${pod.metadata.namespace}/${pod.metadata.name}`)
     return behind.length === 0 ? true : undefined
   })
 }
 
-function isTrue(object: { status: { conditions: { type: string; status: string }[] } }, type: string): boolean {
-  return object.status.conditions.some((one) => one.type === type && one.status === 'True')
-}
-
 const serviceOf = (node: PlannedNode) => (node.role === 'server' ? 'k3s' : 'k3s-agent')
 
 async function start(lab: string, node: PlannedNode): Promise<void> {
-  for (const verb of [['daemon-reload'], ['enable', '--quiet'], ['start', '--no-block']]) {
-    const unit = verb[0] === 'daemon-reload' ? [] : [serviceOf(node)]
-    const done = await execIn(lab, node.name, ['systemctl', ...verb, ...unit])
-    if (done.code !== 0) throw new FailedError(`systemctl ${verb[0]} on ${node.name}: ${done.stderr.trim()}`)
-  }
+  await mustExecIn(lab, node.name, ['systemctl', 'daemon-reload'])
+  await mustExecIn(lab, node.name, ['systemctl', 'enable', '--quiet', serviceOf(node)])
+  await mustExecIn(lab, node.name, ['systemctl', 'start', '--no-block', serviceOf(node)])
 }
 
 /** The unit has Type=notify, so it is active only when K3s is ready: with its datastore and an API. */
@@ -193,9 +183,9 @@ async function refuseFailing(lab: string, nodes: readonly PlannedNode[]): Promis
   }
 }
 
-async function get<T>(lab: string, server: string, schema: z.ZodType<T>, what: string[]): Promise<T | undefined> {
+async function get(lab: string, server: string, what: string[]) {
   const got = await execIn(lab, server, ['k3s', 'kubectl', 'get', ...what, '-o', 'json'])
-  return got.code === 0 ? schema.parse(JSON.parse(got.stdout)) : undefined
+  return got.code === 0 ? listSchema.parse(JSON.parse(got.stdout)).items : undefined
 }
 
 /** The name of busybox's image, from K3s' air-gap archive. K3s may import the last archive only after it is ready. */
@@ -208,8 +198,7 @@ function busyboxOn(lab: string, server: string): Promise<string> {
 }
 
 async function imagesOn(lab: string, server: string): Promise<string[]> {
-  const { stdout, stderr, code } = await execIn(lab, server, ['k3s', 'crictl', '--timeout=60s', 'images', '-o', 'json'])
-  if (code !== 0) throw new FailedError(`crictl images on ${server}: ${stderr.trim()}`)
+  const stdout = await mustExecIn(lab, server, ['k3s', 'crictl', '--timeout=60s', 'images', '-o', 'json'])
   const images = z.object({ images: z.array(z.object({ repoTags: z.array(z.string()).nullish() })) })
   return images.parse(JSON.parse(stdout)).images.flatMap((image) => image.repoTags ?? [])
 }

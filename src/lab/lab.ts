@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, rmdirSync, rmSync, writeFileSync } from 'node:fs'
 import { openBuilds } from '../access/program/builds.ts'
-import { FailedError, InputError } from '../base/errors.ts'
+import { FailedError, InputError, unlessThrown } from '../base/errors.ts'
 import { type Ended, type ProgramOptions, run, runInTerminal } from '../base/program.ts'
 import { contentsOf } from './archives.ts'
 import { bootMachines, machineOf } from './boot.ts'
@@ -234,7 +234,8 @@ export interface LabSummary {
 /** All labs on this machine, also incomplete ones. */
 export function list(): LabSummary[] {
   return labNames().map((name) => {
-    const state = readableState(name)
+    // An unreadable lab must not hide the others.
+    const state = unlessThrown(() => readState(name))
     return {
       name,
       createdAt: state?.createdAt ?? null,
@@ -246,16 +247,6 @@ export function list(): LabSummary[] {
       })),
     }
   })
-}
-
-/** An unreadable lab must not hide the others. */
-function readableState(name: string): LabState | undefined {
-  try {
-    return readState(name)
-  } catch (error) {
-    if (error instanceof FailedError) return undefined
-    throw error
-  }
 }
 
 /**

@@ -278,3 +278,10 @@ export async function execIn(
   ] as const
   return await run([...enter, '--', ...env, ...argv], options)
 }
+
+/** `execIn` for a program that must end with 0. @returns its output */
+export async function mustExecIn(lab: string, node: string, argv: readonly [string, ...string[]], stdin = '') {
+  const { code, stdout, stderr } = await execIn(lab, node, argv, { stdin })
+  if (code === 0) return stdout
+  throw new FailedError(`${node}: ${argv.join(' ')} failed with exit code ${code}: ${stderr.trim()}`)
+}

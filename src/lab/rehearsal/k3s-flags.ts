@@ -1,7 +1,6 @@
 import { basename } from 'node:path'
 import { parse } from 'yaml'
 import type { NodeFacts } from '../../model/facts/facts.ts'
-import { type Component, components } from '../components.ts'
 import type { OwnFlags, Setting } from '../k3s-files.ts'
 
 /** Flags that every lab sets itself: how nodes find and trust each other, and where they keep their data. */
@@ -56,19 +55,6 @@ export function k3sFlagsOf({ k3s, unit }: NodeFacts, fixed: readonly string[]): 
     },
     left,
   }
-}
-
-/** The packaged components that a server disables. A later file replaces the list, unless it says `disable+`. */
-export function disabledOn({ k3s, unit }: NodeFacts): Component[] {
-  const namesIn = ([, value]: Setting) => String(value).split(',')
-  let inFiles: string[] = []
-  for (const setting of configFilesOf(k3s).flatMap(([, { text }]) => inYaml(text))) {
-    if (setting[0] === 'disable') inFiles = namesIn(setting)
-    if (setting[0] === 'disable+') inFiles.push(...namesIn(setting))
-  }
-  const inUnit = inWords(unit.execStart).filter(([key]) => key === 'disable')
-  const names = [...inFiles, ...inUnit.flatMap(namesIn)].map((name) => name.trim())
-  return components.filter((component) => names.includes(component))
 }
 
 /** In the order in which K3s reads them. */

@@ -14,7 +14,7 @@ import { kernelsOfNodes } from '../vm/choice.ts'
 import { addressesOf } from './addresses.ts'
 import { firewallOf } from './firewall.ts'
 import { firewallsLike, hostDifferences, hostsLike } from './hosts.ts'
-import { disabledOn, k3sFlagsOf } from './k3s-flags.ts'
+import { k3sFlagsOf } from './k3s-flags.ts'
 import { placeholdersFor } from './workload.ts'
 
 /** A lab that is like a cluster, and everything in which it is not. */
@@ -64,7 +64,7 @@ export function twinOf(facts: Facts, k3s: Abilities, images: readonly string[] =
   const flags = new Map(pairs.map(({ node, original }) => [node.name, k3sFlagsOf(original, k3s.fixedFlags)]))
   const firewall = firewallOf(copied[0], addresses)
   const isSet = (flag: string) => servers.some(({ k3s }) => k3s.flags[flag]?.value === 'true')
-  const off = servers.flatMap(disabledOn)
+  const off = servers.flatMap(({ k3s }) => k3s.disabled?.map(({ value }) => value) ?? [])
   // The helm controller installs Traefik.
   if (isSet('disable-helm-controller')) off.push('traefik')
   const disabled = components.filter((component) => off.includes(component))

@@ -6,7 +6,15 @@ import { networkPolicy, trimmed } from '../../cluster/policies/manifests.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import { type Component, isMadeBy } from '../components.ts'
 import type { Images } from '../images.ts'
-import { clusterDns, cronJobWith, type Manifest, type Port } from '../scenarios/manifests.ts'
+import {
+  clusterDns,
+  controller,
+  cronJobWith,
+  type Manifest,
+  type Port,
+  template,
+  toleratingAll,
+} from '../scenarios/manifests.ts'
 import type { Workload } from '../scenarios/scenario.ts'
 import type { Addresses } from './addresses.ts'
 
@@ -119,25 +127,9 @@ function manifestOf({ kind, namespace, name, replicas, labels, ports, hostNetwor
   // The original's selector is not known, so the copy has a label of its own.
   const own = { 'cni-migrate.io/copy-of': name.slice(0, 63).replace(/[^a-z0-9]+$/, '') }
   const tcp = ports.filter(({ protocol }) => protocol === 'TCP').map(({ containerPort }) => containerPort)
-  const container = { name: 'placeholder', ...images.listening(tcp), ports, imagePullPolicy: 'IfNotPresent' }
-  return {
-    apiVersion: 'apps/v1',
-    kind,
-    metadata: { name, namespace },
-    spec: {
-      ...(kind === 'Deployment' ? { replicas: Math.min(replicas, mostReplicas) } : {}),
-      selector: { matchLabels: own },
-      template: {
-        metadata: { labels: { ...labels, ...own } },
-        spec: {
-          terminationGracePeriodSeconds: 1,
-          tolerations: [{ operator: 'Exists' }],
-          ...(hostNetwork ? { hostNetwork, dnsPolicy: 'ClusterFirstWithHostNet' } : {}),
-          containers: [container],
-        },
-      },
-    },
-  }
+  const container = { name: 'placeholder', ...images.listening(tcp), ports }
+  const pod = template({ ...labels, ...own }, [container], { hostNetwork, spec: toleratingAll })
+  return controller({ name, namespace }, own, pod, kind === 'Deployment' ? Math.min(replicas, mostReplicas) : undefined)
 }
 
 function cronJobOf(
@@ -147,11 +139,11 @@ function cronJobOf(
 ): Manifest {
   const last = pods.find((pod) => pod.namespace === namespace && pod.owner?.startsWith(`Job/${name}-`))
   const container = { name: 'placeholder', ...images.job, imagePullPolicy: 'IfNotPresent' }
-  const template = {
+  const pod = {
     metadata: { labels: ownLabels(last?.labels ?? {}) },
     spec: { restartPolicy: 'Never', containers: [container] },
   }
-  return cronJobWith({ name, namespace }, { schedule, suspend: suspended }, template)
+  return cronJobWith({ name, namespace }, { schedule, suspend: suspended }, pod)
 }
 
 /** K3s makes its own namespaces; they are here only for labels that people gave them. */

@@ -22,11 +22,13 @@ export interface Container extends Program {
 }
 
 interface PodOptions {
-  hostNetwork?: true
+  hostNetwork?: boolean
   /** Names of the nodes that it may run on. */
   nodes?: readonly string[]
   /** Each replica runs on a different node. */
   apart?: true
+  /** More keys of its spec. */
+  spec?: object
 }
 
 type Labels = Record<string, string>
@@ -53,8 +55,8 @@ export const server = (name: string, program: Program, ports: Port[] = [tcp(8080
   ports,
 })
 
-function template(labels: Labels, containers: readonly Container[], options: PodOptions): Record<string, unknown> {
-  const { hostNetwork, nodes, apart } = options
+export function template(labels: Labels, containers: readonly Container[], options: PodOptions): object {
+  const { hostNetwork, nodes, apart, spec } = options
   const affinity = {
     ...(nodes === undefined ? {} : { nodeAffinity: onNodes(nodes) }),
     ...(apart === undefined ? {} : { podAntiAffinity: apartFrom(labels) }),
@@ -64,9 +66,10 @@ function template(labels: Labels, containers: readonly Container[], options: Pod
     spec: {
       // These pods have nothing to finish. The default is 30 s.
       terminationGracePeriodSeconds: 1,
-      ...(hostNetwork === undefined ? {} : { hostNetwork, dnsPolicy: 'ClusterFirstWithHostNet' }),
+      ...(hostNetwork && { hostNetwork, dnsPolicy: 'ClusterFirstWithHostNet' }),
       ...(Object.keys(affinity).length === 0 ? {} : { affinity }),
       containers: containers.map((container) => ({ ...container, imagePullPolicy: 'IfNotPresent' })),
+      ...spec,
     },
   }
 }
@@ -83,6 +86,21 @@ const apartFrom = (labels: Labels) => ({
   ],
 })
 
+export const toleratingAll = { tolerations: [{ operator: 'Exists' }] }
+
+/** @param replicas of a Deployment. Absent: a DaemonSet */
+export const controller = (
+  metadata: Manifest['metadata'],
+  matchLabels: Labels,
+  template: object,
+  replicas?: number,
+) => ({
+  apiVersion: 'apps/v1',
+  kind: replicas === undefined ? 'DaemonSet' : 'Deployment',
+  metadata,
+  spec: { ...(replicas !== undefined && { replicas }), selector: { matchLabels }, template },
+})
+
 /** Its label `app` is its name. */
 export function deployment(
   { namespace, name, replicas = 1, labels = {} }: Named & { replicas?: number; labels?: Labels },
@@ -90,12 +108,7 @@ export function deployment(
   options: PodOptions = {},
 ): Manifest {
   const own = { app: name, ...labels }
-  return {
-    apiVersion: 'apps/v1',
-    kind: 'Deployment',
-    metadata: { name, namespace, labels: own },
-    spec: { replicas, selector: { matchLabels: { app: name } }, template: template(own, containers, options) },
-  }
+  return controller({ name, namespace, labels: own }, { app: name }, template(own, containers, options), replicas)
 }
 
 /** A Deployment whose only container has its name, and listens on port 8080. */
@@ -109,14 +122,8 @@ export function daemonSet(
   options: PodOptions = {},
 ): Manifest {
   const own = { app: name, ...labels }
-  const pod = template(own, containers, options)
-  const spec = { tolerations: [{ operator: 'Exists' }], ...(pod.spec as object) }
-  return {
-    apiVersion: 'apps/v1',
-    kind: 'DaemonSet',
-    metadata: { name, namespace, labels: own },
-    spec: { selector: { matchLabels: { app: name } }, template: { ...pod, spec } },
-  }
+  const pod = template(own, containers, { ...options, spec: toleratingAll })
+  return controller({ name, namespace, labels: own }, { app: name }, pod)
 }
 
 export function cronJob(
@@ -125,9 +132,9 @@ export function cronJob(
   ports?: Port[],
   options: PodOptions = {},
 ): Manifest {
-  const pod = template({ app: name }, [{ name, ...program, ...(ports === undefined ? {} : { ports }) }], options)
-  const once = { ...pod, spec: { restartPolicy: 'Never', ...(pod.spec as object) } }
-  return cronJobWith({ name, namespace, labels: { app: name } }, { schedule }, once)
+  const container = { name, ...program, ...(ports && { ports }) }
+  const pod = template({ app: name }, [container], { ...options, spec: { restartPolicy: 'Never' } })
+  return cronJobWith({ name, namespace, labels: { app: name } }, { schedule }, pod)
 }
 
 /** Keeps its last successful Job and its last failed one. */
@@ -219,24 +226,13 @@ export function clusterDns(program: Program | undefined): Manifest[] {
     { name: 'dns', containerPort: 53, protocol: 'UDP' },
     { name: 'dns-tcp', containerPort: 53, protocol: 'TCP' },
   ]
+  const spec = {
+    priorityClassName: 'system-cluster-critical',
+    tolerations: [{ key: 'CriticalAddonsOnly', operator: 'Exists' }],
+    containers: [{ name: 'coredns', ...program, imagePullPolicy: 'IfNotPresent', ports }],
+  }
   return [
-    {
-      apiVersion: 'apps/v1',
-      kind: 'Deployment',
-      metadata: { name: 'coredns', namespace: 'kube-system', labels },
-      spec: {
-        replicas: 1,
-        selector: { matchLabels: labels },
-        template: {
-          metadata: { labels },
-          spec: {
-            priorityClassName: 'system-cluster-critical',
-            tolerations: [{ key: 'CriticalAddonsOnly', operator: 'Exists' }],
-            containers: [{ name: 'coredns', ...program, imagePullPolicy: 'IfNotPresent', ports }],
-          },
-        },
-      },
-    },
+    controller({ name: 'coredns', namespace: 'kube-system', labels }, labels, { metadata: { labels }, spec }, 1),
     {
       apiVersion: 'v1',
       kind: 'Service',

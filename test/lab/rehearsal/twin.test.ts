@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import type { KubePod } from '../../../src/access/kube/facts.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
+import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { imagesOf } from '../../../src/lab/images.ts'
 import { releaseAbilities } from '../../../src/lab/kit.ts'
 import { twinOf } from '../../../src/lab/rehearsal/twin.ts'
@@ -112,11 +113,13 @@ test('packaged components that a server disables, wherever, are disabled on the 
   const cluster = facts()
   const s1 = cluster.nodes.s1
   if (s1 === undefined) throw new Error('no s1')
-  const file = { sha256: 'a'.repeat(64), mode: 0o600, uid: 0, gid: 0 }
-  s1.unit.execStart.push('--disable=coredns,servicelb')
-  s1.k3s.files['/etc/rancher/k3s/config.yaml.d/b.yaml'] = { ...file, text: 'disable+: local-storage\n' }
-  s1.k3s.files['/etc/rancher/k3s/config.yaml.d/a.yaml'] = { ...file, text: 'disable: [traefik]\n' }
-  s1.k3s.files['/etc/rancher/k3s/config.yaml'] = { ...file, text: 'disable: [metrics-server]\n' }
+  const files = [
+    { path: 'config.yaml', text: 'disable: [metrics-server]\n' },
+    { path: 'config.yaml.d/a.yaml', text: 'disable: [traefik]\n' },
+    { path: 'config.yaml.d/b.yaml', text: 'disable+: local-storage\n' },
+  ]
+  const args = [{ text: '--disable=coredns,servicelb', from: 'k3s.service' }]
+  s1.k3s.disabled = effectiveFlags({ role: 'server', args, files, env: [] }).disabled
   const { disabled, differences } = twinOf(cluster, releaseAbilities)
   expect(disabled).toEqual(['traefik', 'servicelb', 'local-storage'])
   expect(differences).toContain('packaged components of K3s that the copy does not run: metrics-server')
