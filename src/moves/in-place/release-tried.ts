@@ -1,8 +1,10 @@
 /** What the move uses of Cilium and Cilium does not promise is tried on the cluster: docs/design.md#what-is-tried */
+
 import { FailedError } from '../../base/errors.ts'
 import { linesOf } from '../../engine/gate-step.ts'
 import { type Finding, isBlocking, type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import { withAccepted } from '../../model/steps/finding.ts'
 import { together } from '../../model/steps/shared-reads.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
 import { mustAnswer, type World } from '../../model/steps/world.ts'
@@ -41,7 +43,9 @@ export const releaseTried: Operation<Facts, World, undefined, Record<never, neve
     const facts = await world.look(['handover'], [target])
     if (facts.nodes[target]?.handover?.tried === undefined)
       throw new FailedError(`${target} has saved no result of the test of Cilium's release`, { host: target })
-    const failed = releaseSupportsSwitch(facts).filter(isOwn)
+    const failed = releaseSupportsSwitch(facts)
+      .map((one) => withAccepted(one, world.inventory.accept))
+      .filter(isOwn)
     if (failed.length > 0)
       throw new FailedError(
         ['this release of Cilium does not support a move without pod restarts', ...linesOf(failed)].join('\n'),

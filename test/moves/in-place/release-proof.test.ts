@@ -4,6 +4,7 @@ import { isBlocking } from '../../../src/engine/model.ts'
 import { dryPackets } from '../../../src/moves/in-place/dry-run.ts'
 import { routerOf } from '../../../src/moves/in-place/layout.ts'
 import { releaseSupportsSwitch, roomForFlannel } from '../../../src/moves/in-place/release-proof.ts'
+import { releaseTried } from '../../../src/moves/in-place/release-tried.ts'
 import { trialFacts } from '../../support/kept-facts.ts'
 
 const closing = (labels: object) => ({
@@ -82,4 +83,12 @@ test('each forbidden packet that follows one to itself is of a new connection', 
     'forbidden 10.42.0.5:20000 10.42.0.6',
     ...[4, 5, 6].map((last) => `after-itself 10.42.0.5:2000${last} 10.42.0.6`),
   ])
+})
+
+test('the step release-tried stops for a table that differs, unless the inventory accepts that', async () => {
+  const facts = trialFacts()
+  Object.assign(facts.nodes.s1.handover, { tried: { table: ['differs'], filters: ['first'] } })
+  const verify = (accept: string[]) => releaseTried.verify({ look: async () => facts, inventory: { accept } }, 's1')
+  await expect(verify([])).rejects.toThrow(/cilium-dbg reads back a different entry/)
+  await expect(verify(['connections-reset'])).resolves.toBeUndefined()
 })
