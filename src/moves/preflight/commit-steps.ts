@@ -1,8 +1,7 @@
-/** The last check before flannel goes. */
+/** The last check before flannel goes. The rules about the commit and its restarts are judged after it, just before the commit. */
 
 import { agentsHealthy } from '../../cluster/cilium/agent-checks.ts'
 import { firewallsNotBypassed } from '../../cluster/cilium/old-iptables.ts'
-import { noStrayMembers } from '../../cluster/datastore/checks.ts'
 import { inventoryComplete } from '../../cluster/k3s/checks.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { atStart, judge } from '../../model/rules/judge.ts'
@@ -26,7 +25,6 @@ export const commitChecks = {
       return [
         ...inventoryComplete(facts, inventory),
         ...clusterHealthy(facts),
-        ...noStrayMembers(facts),
         ...agentsHealthy(facts, inventory.cilium.tunnelPort),
         ...keepersWork(facts),
         allOnCilium(facts),

@@ -4,10 +4,10 @@ import { datastoreHealthy } from '../../../src/cluster/datastore/health.ts'
 import { parseMembers } from '../../../src/cluster/datastore/members.ts'
 import { etcdState } from '../../../src/cluster/datastore/quorum.ts'
 import { rollingSteps } from '../../../src/moves/k3s-restart/rolling-steps.ts'
-import { commitChecks } from '../../../src/moves/preflight/commit-steps.ts'
 import { questionsAbout } from '../../../src/rollback/rounds/questions.ts'
 import { foundInPlace } from '../../runbooks/spoiled.ts'
 import { keepInventory, trialFacts } from '../../support/kept-facts.ts'
+import { judged } from '../../support/rules.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const servers = ['s1', 's2', 's3']
@@ -86,8 +86,9 @@ describe('a dead member', () => {
   })
 
   test('blocks the commit', () => {
-    const step = commitChecks['trial-holds']({ inventory: keepInventory, facts: someFacts() })
-    expect(lines(step.check(cluster({ members }, trialFacts())))).toEqual([blocker])
+    const made = [{ operation: 'handover.switched', target: 'cluster', change: {} }]
+    const run = { inventory: keepInventory, facts: someFacts(), made }
+    expect(lines(judged(['ends-trial'], cluster({ members }, trialFacts()), run))).toEqual([blocker])
   })
 
   test('is removed with its Node, if it still has one', () => {
