@@ -3,7 +3,7 @@
  * than once. So each starts when etcd on the one before runs. That takes two seconds, and no leader.
  */
 
-import { MigrateError } from '../../base/errors.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { World } from '../../model/steps/world.ts'
@@ -40,24 +40,14 @@ export async function etcdRuns(world: World, servers: readonly string[], task: T
 }
 
 async function isRunning(world: World, servers: readonly string[]): Promise<boolean> {
-  try {
-    const { nodes } = await world.look(['etcd-health'], servers)
-    return servers.every((name) => typeof nodes[name]?.etcd?.hasLeader === 'boolean')
-  } catch (error) {
-    if (error instanceof MigrateError) return false
-    throw error
-  }
+  const facts = await world.look(['etcd-health'], servers).catch(nullIfFailed)
+  return facts !== null && servers.every((name) => typeof facts.nodes[name]?.etcd?.hasLeader === 'boolean')
 }
 
 /** Servers with etcd whose K3s is starting now. Those that do not answer are not among them. */
 export async function startingServers(world: World): Promise<string[]> {
-  try {
-    const { nodes } = await world.look(['unit'])
-    return Object.values(nodes).flatMap(({ name, unit, etcd }) =>
-      etcd?.initialized && unit.activeState === 'activating' ? [name] : [],
-    )
-  } catch (error) {
-    if (error instanceof MigrateError) return []
-    throw error
-  }
+  const facts = await world.look(['unit']).catch(nullIfFailed)
+  return Object.values(facts?.nodes ?? {}).flatMap(({ name, unit, etcd }) =>
+    etcd?.initialized && unit.activeState === 'activating' ? [name] : [],
+  )
 }

@@ -44,6 +44,14 @@ export const conflistText = (portmap: boolean, name = portmap ? 'portmap' : 'cil
     2,
   )}\n`
 
+async function removeAll(world: World, target: string, paths: readonly string[]): Promise<void> {
+  const node = world.nodes.get(target)
+  for (const path of paths) {
+    const now = await readFile(node, path)
+    if (now) await removeFile(node, path, now.sha256)
+  }
+}
+
 /**
  * Writes Cilium's CNI configuration before K3s is restarted without flannel. Until then, K3s does not read it. Without it, the nodes
  * would come back NotReady.
@@ -53,8 +61,7 @@ export const cniSeeded: Operation<Facts, World, SeedWanted, SeedChange> = {
   reads: ['cni'],
   diff(facts, target, wanted) {
     const node = facts.nodes[target]
-    if (!node) return null
-    if (node.cni.files[conflistPath]) return null
+    if (!node || node.cni.files[conflistPath]) return null
     return { conflist: { before: null, after: conflistText(wanted.portmap) } }
   },
   predict: (facts, target, change) => withCniFile(facts, target, conflistPath, 0o600, change.conflist.after),
@@ -79,14 +86,7 @@ export const cniSeeded: Operation<Facts, World, SeedWanted, SeedChange> = {
       if (!files[path])
         throw new FailedError(`${target} has no ${path}. Without it, the node would become NotReady`, { host: target })
   },
-  undo: {
-    how: `remove ${conflistPath}`,
-    async run(world, target) {
-      const node = world.nodes.get(target)
-      const now = await readFile(node, conflistPath)
-      if (now) await removeFile(node, conflistPath, now.sha256)
-    },
-  },
+  undo: { how: `remove ${conflistPath}`, run: (world, target) => removeAll(world, target, [conflistPath]) },
 }
 
 const copyScript = shellFile(import.meta.url, './copy-plugin.sh')
@@ -124,13 +124,7 @@ export const cniPortmap: Operation<Facts, World, { needed: boolean }, CopyChange
   },
   undo: {
     how: 'remove the copied plugin',
-    async run(world, target) {
-      const node = world.nodes.get(target)
-      for (const path of [portmapPath, `${portmapPath}.new`]) {
-        const copied = await readFile(node, path)
-        if (copied) await removeFile(node, path, copied.sha256)
-      }
-    },
+    run: (world, target) => removeAll(world, target, [portmapPath, `${portmapPath}.new`]),
   },
 }
 

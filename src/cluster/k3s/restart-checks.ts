@@ -40,22 +40,15 @@ function copiesDiffer(pairs: readonly (readonly [OnServer, OnServer])[]): Findin
   ]
 }
 
-function howToKeep(path: string): string {
+function howToKeep(path: string, isDeletion: boolean): string {
+  const [keep, file] = [isDeletion ? 'to keep that' : 'to keep the edit', `${folder}/${path}`]
   if (!packaged.includes(path))
-    return `to keep the edit, make it in ${folder}/${path} too, on each server that has that file`
-  const skip = `on every server, run: touch ${folder}/${skipOf(path)}`
+    return `${keep}, ${isDeletion ? `delete the same from ${file}` : `make it in ${file} too`}, on each server that has that file`
+  const skip = `make K3s ignore that manifest, also in upgrades: on every server, run: touch ${folder}/${skipOf(path)}`
   const place = { 'coredns.yaml': 'the ConfigMap kube-system/coredns-custom', 'traefik.yaml': 'a HelmChartConfig' }[
     path
   ]
-  return place === undefined
-    ? `to keep the edit, make K3s ignore that manifest, also in upgrades: ${skip}`
-    : `to keep the edit, move it into ${place}. Or make K3s ignore that manifest, also in upgrades: ${skip}`
-}
-
-function howToKeepAway(path: string): string {
-  if (!packaged.includes(path))
-    return `to keep that, delete the same from ${folder}/${path}, on each server that has that file`
-  return `to keep that, make K3s ignore that manifest, also in upgrades: on every server, run: touch ${folder}/${skipOf(path)}`
+  return `${keep}, ${place === undefined || isDeletion ? '' : `move it into ${place}. Or `}${skip}`
 }
 
 interface Edit {
@@ -82,7 +75,7 @@ function editsOf(facts: Facts): Map<string, Edit> {
       edited.length > 0 && `edited ${firstFew(edited)}`,
       gone.length > 0 && `deleted objects of ${addonOf(path)} (${firstFew(gone)})`,
     ]
-    return { done: done.filter(Boolean).join(', and '), toKeep: (gone.length > 0 ? howToKeepAway : howToKeep)(path) }
+    return { done: done.filter(Boolean).join(', and '), toKeep: howToKeep(path, gone.length > 0) }
   }
   return new Map([...files.map(({ path }) => path), ...ofObjects].map((path) => [path, editOf(path)]))
 }

@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import { withNode } from '../../model/facts/facts.ts'
 import type { Family } from '../../model/facts/family.ts'
 import { k3sUnitSchema } from '../../model/facts/names.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
@@ -116,9 +117,5 @@ export const isComing = ({ activeState, subState }: UnitFacts): boolean =>
   !['inactive', 'failed'].includes(activeState) && !subState.startsWith('auto-restart')
 
 /** The facts with the K3s unit of one node in another state. */
-export function withUnitState(facts: Facts, target: string, activeState: string, mainPid: number): Facts {
-  const node = facts.nodes[target]
-  if (!node) return facts
-  const unit = { ...node.unit, activeState, mainPid }
-  return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, unit } } }
-}
+export const withUnitState = (facts: Facts, target: string, activeState: string, mainPid: number): Facts =>
+  withNode(facts, target, ({ unit }) => ({ unit: { ...unit, activeState, mainPid } }))

@@ -68,10 +68,7 @@ declare module '../../model/facts/facts.ts' {
 }
 
 const metadata = z.object({ name: z.string(), namespace: z.string().nullish() })
-const count = z
-  .number()
-  .nullish()
-  .transform((value) => value ?? 0)
+const count = orElse(z.number(), 0)
 
 const budget = z.object({
   metadata,

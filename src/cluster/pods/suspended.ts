@@ -172,24 +172,12 @@ function cronJobNamed(title: string): Suspendable {
   return { ...cronJob, namespace, name }
 }
 
-const cronJobSchema = z.object({
-  metadata: z.object({
-    namespace: z.string(),
-    name: z.string(),
-    annotations: z.record(z.string(), z.string()).nullish(),
-  }),
-  spec: z.object({ suspend: z.boolean().nullish() }),
-})
-
 async function listCronJobs(kube: KubeApi) {
-  return (await kube.list(cronJob)).map((object) => {
-    const { metadata, spec } = cronJobSchema.parse(object)
-    return {
-      title: `${metadata.namespace}/${metadata.name}`,
-      isSuspended: spec.suspend === true,
-      isOfTest: metadata.annotations?.[suspendedAnnotation] === suspendedByTest,
-    }
-  })
+  return (await kube.list(cronJob)).map(({ metadata, spec }) => ({
+    title: `${metadata.namespace}/${metadata.name}`,
+    isSuspended: Object(spec).suspend === true,
+    isOfTest: metadata.annotations?.[suspendedAnnotation] === suspendedByTest,
+  }))
 }
 
 /** CronJobs that a controlled test suspended and that are still suspended: `namespace/name`, sorted. */

@@ -1,8 +1,9 @@
 /** Which nodes must know a new pod before it starts. Pure. */
-import ipaddr from 'ipaddr.js'
+
 import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import { selects } from '../../cluster/policies/cilium-rules.ts'
 import { type Direction, evaluatorOf, matches, type Policy, rulesOf } from '../../cluster/policies/verdict.ts'
+import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { HeldPod } from '../in-place/requests.ts'
 
@@ -15,12 +16,6 @@ type Kube = Facts['kube']
 
 const directions: readonly Direction[] = ['Ingress', 'Egress']
 
-function isIn(address: string, cidr: string): boolean {
-  if (!ipaddr.isValidCIDR(cidr)) return false
-  const [range, bits] = ipaddr.parseCIDR(cidr)
-  return range.kind() === 'ipv4' && ipaddr.parse(address).match(range, bits)
-}
-
 /** Only the pod's namespace is known here, so every selector of labels may match it. */
 function mayMean({ namespaces }: Kube, policy: Policy, peer: PolicyPeer, pod: HeldPod): boolean {
   const { ipBlock, namespaceSelector } = peer
@@ -28,7 +23,7 @@ function mayMean({ namespaces }: Kube, policy: Policy, peer: PolicyPeer, pod: He
   if (ipBlock !== null)
     return (
       ipBlock.cidr.includes(':') ||
-      (isIn(pod.address, ipBlock.cidr) && !ipBlock.except.some((cidr) => isIn(pod.address, cidr)))
+      (isInCidr(pod.address, ipBlock.cidr) && !ipBlock.except.some((cidr) => isInCidr(pod.address, cidr)))
     )
   const namespace = namespaces.find(({ name }) => name === pod.namespace)
   if (namespace === undefined) return true

@@ -1,8 +1,9 @@
 /** Pauses rollouts for one wave of restarts. rollouts.ts says why, and hold.ts holds their pods back. */
+
 import type { KubeFacts, KubePod } from '../../access/kube/facts.ts'
 import { readPods } from '../../access/kube/read.ts'
 import { duration } from '../../base/duration.ts'
-import { MigrateError } from '../../base/errors.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import { workloadTitle } from '../../cluster/pods/workload.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { briefMs, tryToRead } from '../../model/steps/briefly.ts'
@@ -93,16 +94,9 @@ export class RolloutPause {
     if (newest?.hasBegun === false) return newest.pods
     const pods = Promise.resolve(newest?.pods).then(() => {
       this.reads.set(namespace, { hasBegun: true, pods })
-      return this.pods(namespace)
+      return readPods(this.world.kube, namespace).catch(nullIfFailed)
     })
     this.reads.set(namespace, { hasBegun: false, pods })
     return pods
-  }
-
-  private pods(namespace: string): Promise<KubePod[] | null> {
-    return readPods(this.world.kube, namespace).catch((error: unknown) => {
-      if (error instanceof MigrateError) return null
-      throw error
-    })
   }
 }

@@ -3,6 +3,7 @@
  * A Service whose pods are all on that node would refuse every client. So it
  * publishes them regardless: only during that restart, and only while it has no other pod, which must get no client too early.
  */
+
 import semver from 'semver'
 import { tolerating } from '../../access/kube/errors.ts'
 import { type KubeFacts, type KubePod, publishedAnnotation } from '../../access/kube/facts.ts'
@@ -10,6 +11,7 @@ import { readPods } from '../../access/kube/read.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import { FailedError } from '../../base/errors.ts'
 import { readableCommand } from '../../base/quote.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { type Operation, type TaskContext, toDo } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -27,7 +29,6 @@ import { withoutPausedPods } from './new-pods.ts'
 
 type Service = KubeFacts['services'][number]
 
-const titleOf = ({ namespace, name }: Service): string => `${namespace}/${name}`
 const podsOf = ({ pods }: KubeFacts, service: Service): KubePod[] =>
   podsBehind(pods, service).filter((pod) => !hasEnded(pod))
 
@@ -139,7 +140,7 @@ async function untilSettled(world: World, task: TaskContext, restarted?: string)
   return kept
 }
 
-const titlesOf = (missed: readonly Missed<Service>[]): string[] => missed.map(({ item }) => titleOf(item))
+const titlesOf = (missed: readonly Missed<Service>[]): string[] => missed.map(({ item }) => namespacedName(item))
 
 /** A rollback that can go on without a change lists it at its end, and tries again when it is repeated. */
 async function leave(task: TaskContext, key: string, text: string): Promise<void> {
@@ -186,7 +187,7 @@ export async function keepServices(world: World, node: string, task: TaskContext
   const kube = withoutPausedPods(world, read.answer)
   marked.set(task, kube)
   const atRisk = servicesAtRisk(kube, node)
-  const titles = atRisk.map(titleOf)
+  const titles = atRisk.map(namespacedName)
   // The journal has every name before the write: the plan can't know a Service that came later.
   if (atRisk.length > 0)
     await task.note(
@@ -240,7 +241,7 @@ export const servicesKept: Operation<Facts, World, undefined, { services: string
   name: 'kube.services-kept',
   reads: ['kube'],
   diff({ kube }) {
-    const services = kube.nodes.flatMap(({ name }) => servicesAtRisk(kube, name)).map(titleOf)
+    const services = kube.nodes.flatMap(({ name }) => servicesAtRisk(kube, name)).map(namespacedName)
     // Also without one: it may come later, and the undo must then run.
     return kube.nodes.some(({ name }) => forgetsReadiness(kube, name)) ? { services } : null
   },

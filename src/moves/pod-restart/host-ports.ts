@@ -7,6 +7,7 @@ import { type HostPort, hostPortsOf, hostPortsOfSandboxes } from '../../changes/
 import { purge } from '../../changes/cleanup/purge.ts'
 import type { Sandbox } from '../../cluster/pods/containerd.ts'
 import type { TaskContext } from '../../engine/model.ts'
+import { allEnded } from '../../engine/task.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import type { World } from '../../model/steps/world.ts'
 
@@ -63,7 +64,7 @@ export async function withHostPortsUpdated(
       throw error
     },
   )
-  for (const end of await Promise.allSettled([working, follow()])) if (end.status === 'rejected') throw end.reason
+  await allEnded([working, follow()])
 }
 
 /** A run that was killed just after the node's last pod had moved leaves such a rule. */

@@ -4,13 +4,14 @@
  */
 
 import { mustWrite, script } from '../../access/ssh/run.ts'
-import { MigrateError } from '../../base/errors.ts'
+import { nullIfFailed } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Sandbox } from '../../cluster/pods/containerd.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { hasEnded, unreadProblem, waitingProblem } from '../../cluster/pods/readiness.ts'
 import { isDns, isReplica, type Pod, turnsOf } from '../../cluster/pods/turns.ts'
 import type { Rendering, TaskContext } from '../../engine/model.ts'
+import { allEnded } from '../../engine/task.ts'
 import type { Facts, FamilyName } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { HopelessError, waitFor } from '../../model/steps/wait-for.ts'
@@ -29,11 +30,8 @@ import { withHostPortsUpdated } from './host-ports.ts'
 const byNode = new WeakMap<readonly Pod[], Map<string | null, Pod[]>>()
 
 /** A node's pods. All are sorted by node once, because a plan asks for every node. */
-function podsOn({ kube: { pods } }: Facts, node: string): readonly Pod[] {
-  const sorted = byNode.get(pods) ?? Map.groupBy(pods, (pod) => pod.node)
-  byNode.set(pods, sorted)
-  return sorted.get(node) ?? []
-}
+const podsOn = ({ kube: { pods } }: Facts, node: string): readonly Pod[] =>
+  byNode.getOrInsertComputed(pods, () => Map.groupBy(pods, (pod) => pod.node)).get(node) ?? []
 
 export interface PodsChange {
   /** Sandboxes to stop, in the order of their turns. */
@@ -163,13 +161,8 @@ async function stopInTurns(world: World, target: string, move: Move, facts: Fact
 
 /** The pairs that are known to connect now. Pods move, even if that can't be tried. */
 async function answering(world: World, pairs: readonly Pair[], facts: Facts): Promise<Pair[]> {
-  try {
-    const measured = await measure(world.nodes, pairs, facts)
-    return measured.filter(({ outcome }) => outcome === 'ok').map(({ from, to, port }) => pair(from, to, port))
-  } catch (error) {
-    if (error instanceof MigrateError) return []
-    throw error
-  }
+  const measured = (await measure(world.nodes, pairs, facts).catch(nullIfFailed)) ?? []
+  return measured.filter(({ outcome }) => outcome === 'ok').map(({ from, to, port }) => pair(from, to, port))
 }
 
 /** For what may never come. A pod that is ready may keep its ports closed, for example until it is the leader. */
@@ -223,14 +216,9 @@ async function followMeanwhile(
   task: TaskContext,
   work: () => Promise<void>,
 ): Promise<void> {
-  const follow = async () => {
-    try {
-      if (!task.signal.aborted) await world.probe.follow(task.runId, await world.look([], [target]), target)
-    } catch (error) {
-      // The pods move, even if that is not measured.
-      if (!(error instanceof MigrateError)) throw error
-    }
-  }
+  const tellProbe = async () => world.probe.follow(task.runId, await world.look([], [target]), target)
+  // The pods move, even if that is not measured.
+  const follow = async () => task.signal.aborted || (await tellProbe().catch(nullIfFailed))
   const over = new AbortController()
   const keepFollowing = async () => {
     do {
@@ -241,8 +229,7 @@ async function followMeanwhile(
   }
   // Alone: the first time it reads other nodes, and a look of the work at the same time would overwrite what it has read.
   await follow()
-  for (const end of await Promise.allSettled([work().finally(() => over.abort()), keepFollowing()]))
-    if (end.status === 'rejected') throw end.reason
+  await allEnded([work().finally(() => over.abort()), keepFollowing()])
 }
 
 /** Waits for containerd and the API, because K3s may have started only a moment ago. Without the API's pods there are no turns. */

@@ -1,5 +1,6 @@
 import { posix } from 'node:path'
 import { z } from 'zod'
+import { unlessThrown } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { isMove } from '../../cluster/cilium/before-move.ts'
 import { isInstalledByRun } from '../../cluster/cilium/health.ts'
@@ -47,13 +48,8 @@ const plugin = z.object({ type: z.string() })
 const configuration = z.union([z.object({ plugins: z.array(plugin) }), plugin.transform((one) => ({ plugins: [one] }))])
 
 /** The plugins of a CNI configuration; null: it is none. */
-function pluginsIn(text: string): string[] | null {
-  try {
-    return configuration.parse(parseJson(text)).plugins.map(({ type }) => type)
-  } catch {
-    return null
-  }
-}
+const pluginsIn = (text: string): string[] | null =>
+  unlessThrown(() => configuration.parse(parseJson(text)).plugins.map(({ type }) => type)) ?? null
 
 /** Configurations in a folder, in the order in which containerd reads them: the first one decides. */
 const configurationsIn = ({ files }: CniFacts, folder: string) =>

@@ -37,24 +37,29 @@ function proxyFiles({ nodes }: Facts, podCidr: string): string[] {
 }
 
 const check = about('old-pod-range', 'no setting depends on the old pod range')
-const harmsOf = (holders: readonly string[]): string[] =>
-  namesOf(
-    'old-range',
-    holders.map((what) => what.replace(' ', '/')),
+
+/** @param detail says what these objects name, and what that does */
+function holdersLose(holders: readonly { what: string }[], detail: string, fix: string): Finding[] {
+  const objects = holders.map(({ what }) => what)
+  const names = objects.map((what) => `old-range:${what.replace(' ', '/')}`)
+  return objects.length === 0 ? [] : [check.harms(names, `${detail}: ${firstFew(objects)}`, fix)]
+}
+
+const matchNoPod = (holders: readonly { what: string }[], change: string, next: string): Finding[] =>
+  holdersLose(
+    holders,
+    `${change}. These objects name the old pod range or a part of it, and not the new one, so that setting will match no pod`,
+    `add ${next} beside the old range, and let the program read it. Do the same in Secrets, in custom resources and in files in volumes, which were not searched`,
   )
 
 /** Through flannel's tunnel a node calls from the first address of its range, and through Cilium's from the second. */
 function tunnelAddressUnused(facts: Facts): Finding[] {
   if (facts.kube.nodes.length < 2 || backendOf(facts) === 'host-gw') return []
-  const holders = (facts.obstacles?.rangeHolders?.found ?? []).filter((one) => one.firstAlone).map(({ what }) => what)
-  if (holders.length === 0) return []
-  return [
-    check.harms(
-      harmsOf(holders),
-      `a node will reach other nodes' pods from its pod gateway (.1), no longer from the first address of its pod range (.0). These objects name such a first address, and not the gateway, so that setting will not match the node: ${firstFew(holders)}`,
-      `add the address that follows it, or ${k3sPodRange(facts)}, and let the program read it`,
-    ),
-  ]
+  return holdersLose(
+    (facts.obstacles?.rangeHolders?.found ?? []).filter((one) => one.firstAlone),
+    "a node will reach other nodes' pods from its pod gateway (.1), no longer from the first address of its pod range (.0). These objects name such a first address, and not the gateway, so that setting will not match the node",
+    `add the address that follows it, or ${k3sPodRange(facts)}, and let the program read it`,
+  )
 }
 
 /** For a return to flannel: names the objects that have Cilium's own pod range, and not that of K3s. Reads `obstacles`, `kube` and `k3s`. */
@@ -64,18 +69,8 @@ export function ciliumRangeUnused(facts: Facts): Finding[] {
   const ofPool = facts.kube.cilium.nodes.flatMap(({ podCidrs }) => podCidrs).filter((range) => !isInCidr(range, next))
   if (!facts.kube.pods.some(({ ip }) => ofPool.some((range) => isInCidr(ip, range)))) return []
   const change = `pods get addresses from ${next}, no longer from ${pool}`
-  const holders = (search.ofPool ?? [])
-    .filter(({ networks }) => !networks.some((one) => isInCidr(next, one)))
-    .map(({ what }) => what)
-  const found: Finding[] = []
-  if (holders.length > 0)
-    found.push(
-      check.harms(
-        harmsOf(holders),
-        `${change}. These objects name Cilium's pod range or a part of it, and not flannel's, so that setting will match no pod: ${firstFew(holders)}`,
-        `add ${next} beside Cilium's range, and let the program read it. Do the same in Secrets, in custom resources and in files in volumes, which were not searched`,
-      ),
-    )
+  const holders = (search.ofPool ?? []).filter(({ networks }) => !networks.some((one) => isInCidr(next, one)))
+  const found = matchNoPod(holders, change, next)
   // An API that answers badly must not block the return to flannel.
   if (search.incomplete.length > 0)
     found.push(
@@ -96,11 +91,10 @@ export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
   const change = rangeChange(facts, inventory)
   const files = proxyFiles(facts, podCidr)
   const search = facts.obstacles?.rangeHolders
-  const holders = (search?.found ?? [])
-    .filter(
-      ({ bits, beside = [] }) => ![`${old.split('/')[0]}/${bits}`, ...beside].some((one) => isInCidr(podCidr, one)),
-    )
-    .map(({ what }) => what)
+  const holders = (search?.found ?? []).filter(
+    ({ bits, beside = [] }) => ![`${old.split('/')[0]}/${bits}`, ...beside].some((one) => isInCidr(podCidr, one)),
+  )
+
   const found: Finding[] = []
   if (files.length > 0)
     found.push(
@@ -110,14 +104,7 @@ export function oldRangeUnused(facts: Facts, inventory: Inventory): Finding[] {
         `add ${podCidr} to NO_PROXY in these files before the run, which restarts K3s`,
       ),
     )
-  if (holders.length > 0)
-    found.push(
-      check.harms(
-        harmsOf(holders),
-        `${change}. These objects name the old pod range or a part of it, and not the new one, so that setting will match no pod: ${firstFew(holders)}`,
-        `add ${podCidr} beside the old range, and let the program read it. Do the same in Secrets, in custom resources and in files in volumes, which were not searched`,
-      ),
-    )
+  found.push(...matchNoPod(holders, change, podCidr))
   if (search === undefined)
     found.push(check.unsure(`${change}. The saved facts do not say which objects name the old pod range`, readAgain))
   else if (search.incomplete.length > 0)
