@@ -38,14 +38,6 @@ eachIsTold([
     /lacks CONFIG_CGROUP_BPF/,
   ],
   [
-    'a lesser option',
-    on('s1', (node) => {
-      delete node.kernel.config?.options.SCHEDSTATS
-    }),
-    'warns',
-    /lacks CONFIG_SCHEDSTATS, which/,
-  ],
-  [
     'no configuration',
     on('s1', (node) => {
       node.kernel.config = null
@@ -95,18 +87,8 @@ eachIsTold([
     /vmxnet3/,
   ],
   [
-    "tuned for flannel's device",
-    on('s1', (node) => {
-      node.upkeep.flannelTuning = ['/etc/udev/rules.d/90']
-    }),
-    'warns',
-    /names flannel/,
-  ],
-  [
     "a card's fault that is worked around for flannel's device",
-    on('s1', ({ upkeep }) =>
-      Object.assign(upkeep, { flannelTuning: ['/etc/rc.local'], flannelOffloads: ['/etc/rc.local'] }),
-    ),
+    on('s1', ({ upkeep }) => Object.assign(upkeep, { flannelOffloads: ['/etc/rc.local'] })),
     'blocks',
     /rc.local sets the offloads .* do the same for cilium_vxlan/,
   ],

@@ -9,14 +9,6 @@ const input = (lines: string) =>
 eachIsTold([
   ['both backends', on('s1', rules(filter(''), 'ip-legacy')), 'warns', /has rules in ip-nft and ip-legacy/],
   [
-    'the host uses the other',
-    on('s1', (node) => {
-      node.netfilter.defaultBackend = 'legacy'
-    }),
-    'warns',
-    /K3s uses the nft backend/,
-  ],
-  [
     'not enforced',
     both(policy({}), on('s1', rules('*filter\n:KUBE-FORWARD - [0:0]\nCOMMIT\n'))),
     'blocks',

@@ -336,10 +336,7 @@ const hosts: Action[] = [
   ],
   [/rename the file so that it sorts before/g, ({ node }) => Object.assign(node.kernel, { lateRpFilter: [] })],
   [/^remove the template/g, ({ node }) => Object.assign(node.k3s, { containerdTemplate: false })],
-  [
-    /do the same for cilium_\w+ in that file/g,
-    ({ node }) => Object.assign(node.upkeep, { flannelTuning: [], flannelOffloads: [] }),
-  ],
+  [/do the same for cilium_\w+ in that file/g, ({ node }) => Object.assign(node.upkeep, { flannelOffloads: [] })],
   [
     /^first update the kernel of .* Linux ([\d.]+),/g,
     ({ facts }, kernel) => Object.values(facts.nodes).map(({ host }) => Object.assign(host, { kernel })),
@@ -412,7 +409,7 @@ const workloads: Action[] = [
 const noEdits = [
   /^(wait until|stay with|find out why|read |compare them with|start K3s|synchronise them|free some space|take a backup)/,
   /^(stop other programs that write|update the kernel$|use a kernel|this node cannot run|on \w+: \S+ install|before you upgrade Cilium|first upgrade|upgrade K3s)/,
-  /^(after the (run|move), test|check that|if they take that long|if that (address )?is a|if TCP hangs|if this node also forwards)/,
+  /^(after the (run|move), test|check that|if they take that long|if TCP hangs|if this node also forwards)/,
   /reboot the node after the run$|in every firewall between them$|^list only the nodes of one cluster|linux-modules-extra/,
 ]
 export const isNoEdit = (fix: string): boolean => noEdits.some((words) => words.test(fix))

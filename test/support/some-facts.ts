@@ -26,7 +26,6 @@ export function someNode(name: string, index: number, role: 'server' | 'agent'):
       uplink: { name: 'eth0', mtu: 1500, address: `192.168.77.${11 + index}` },
       commands: {},
       services: {},
-      resolves: {},
     },
     unit: {
       name: unit,
@@ -140,7 +139,6 @@ export function someNode(name: string, index: number, role: 'server' | 'agent'):
       arch: 'x86_64',
       config: { file: '/boot/config-6.1.0', options: Object.fromEntries(kernelOptions.map((name) => [name, 'y'])) },
       missingModules: [],
-      filesystems: ['cgroup2', 'bpf'],
       mounts: [
         { type: 'cgroup2', path: '/sys/fs/cgroup' },
         { type: 'bpf', path: '/sys/fs/bpf' },
@@ -155,7 +153,7 @@ export function someNode(name: string, index: number, role: 'server' | 'agent'):
     logins: role === 'server' ? { server: 'same', agent: 'same' } : null,
     firewall: { ufw: null, firewalld: null, silent: [] },
     containerd: { given: Object.values(bundledCni), named: [], used: Object.values(bundledCni) },
-    upkeep: { units: { ...noManagers }, aptInstalls: false, networkd: {}, flannelTuning: [], killing: [] },
+    upkeep: { units: { ...noManagers }, aptInstalls: false, networkd: {}, killing: [] },
   }
 }
 

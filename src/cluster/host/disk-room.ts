@@ -54,7 +54,7 @@ export function roomLeft(facts: Facts): Finding[] {
       const limitBytes = evictionBytes(facts, node, disk)
       if (disk.freeBytes >= limitBytes + marginBytes) return []
       return here.warns(
-        `${disk.path} on ${name} has ${inMiB(disk.freeBytes)} free${limitBytes > 0 ? `. Below ${inMiB(limitBytes)}, the kubelet evicts pods` : ''}`,
+        `${disk.path} has ${inMiB(disk.freeBytes)} free${limitBytes > 0 ? `. Below ${inMiB(limitBytes)}, the kubelet evicts pods` : ''}`,
         'free some space. This removes unused images: k3s crictl rmi --prune',
       )
     })
@@ -62,7 +62,7 @@ export function roomLeft(facts: Facts): Finding[] {
     if (run === undefined || run.freeBytes >= run.totalBytes * leastFreeShareOfRun) return ofDisks
     return ofDisks.concat(
       here.warns(
-        `/run on ${name} has ${inMiB(run.freeBytes)} of ${inMiB(run.totalBytes)} free. When /run is full, no pod starts there`,
+        `/run has ${inMiB(run.freeBytes)} of ${inMiB(run.totalBytes)} free. When /run is full, no pod starts there`,
         'see what fills it: du -ax /run | sort -n | tail. Files named core.* under /run/cilium are crash dumps, and you can delete them',
       ),
     )

@@ -4,6 +4,7 @@ import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { type About, clockOffsetMs, type Family } from '../../model/facts/family.ts'
 import { parseSectionJson, type Sections } from '../../model/facts/sections.ts'
+import { linesIn, pairsIn, unitStatesIn } from './lines.ts'
 import { addressesSchema } from './network.ts'
 
 const diskSchema = z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() })
@@ -41,8 +42,8 @@ export const hostSchema = z.object({
   bundled: z.record(z.string(), z.string()).exactOptional(),
   /** The active state of services that manage a firewall or the network. */
   services: z.record(z.string(), z.string()),
-  /** The address to which each node name resolves on this node; null: it does not resolve. */
-  resolves: z.record(z.string(), z.string().nullable()),
+  /** Only in facts of an older version. Nothing uses it. */
+  resolves: z.record(z.string(), z.string().nullable()).exactOptional(),
 })
 type HostFacts = z.infer<typeof hostSchema>
 
@@ -53,8 +54,6 @@ declare module '../../model/facts/facts.ts' {
 }
 
 const mostNameServers = 8
-
-const lines = (text: string) => text.split('\n').filter((line) => line !== '')
 
 function epochMs(sections: Sections, name: string): number {
   // Seconds and nanoseconds. Some versions of `date` leave out the nanoseconds.
@@ -69,7 +68,7 @@ export const clockOffsetIn = (sections: Sections, about: About): number =>
 
 /** The middle one of the gaps between times in nanoseconds. */
 function startCost(text: string): Pick<HostFacts, 'startMs'> {
-  const timesMs = lines(text).flatMap((line) => (/^\d{19}$/.test(line) ? Number(line) / 1e6 : []))
+  const timesMs = linesIn(text).flatMap((line) => (/^\d{19}$/.test(line) ? Number(line) / 1e6 : []))
   const gaps = timesMs.slice(1).map((ms, at) => Math.max(0, Math.round(ms - (timesMs[at] ?? ms))))
   const startMs = gaps.toSorted((a, b) => a - b)[Math.floor(gaps.length / 2)]
   return startMs === undefined ? {} : { startMs }
@@ -82,7 +81,7 @@ function osRelease(text: string): HostFacts['os'] {
 
 /** The output of `df -Pk`: file system, KiB, used, free, percentage, mount point. Paths on the same file system count once. */
 function disks(text: string): HostFacts['disks'] {
-  const found = lines(text).flatMap((line) => {
+  const found = linesIn(text).flatMap((line) => {
     const [, total, , free, path] = /^\S+ +(\d+) +(\d+) +(\d+) +\S+ +(\/.*)$/.exec(line) ?? []
     return path === undefined ? [] : [{ path, freeBytes: Number(free) * 1024, totalBytes: Number(total) * 1024 }]
   })
@@ -118,13 +117,9 @@ function uplink(sections: Sections, about: About): HostFacts['uplink'] {
 export const hostFamily: Family<HostFacts> = {
   script: shellFile(import.meta.url, './read-host.sh'),
   parse(sections, about) {
-    const pairs = (name: string) =>
-      lines(sections.text(name)).map((line) => {
-        const [key = '', value = ''] = line.split(' ')
-        return [key, value] as const
-      })
+    const bundled = pairsIn(sections.optional('host.bundled'))
     const [run] = disks(sections.optional('host.run') ?? '')
-    const nameServers = lines(sections.optional('host.dns') ?? '').flatMap((line) => reportedIp(line) ?? [])
+    const nameServers = linesIn(sections.optional('host.dns') ?? '').flatMap((line) => reportedIp(line) ?? [])
     return {
       hostname: sections.text('host.hostname').trim(),
       kernel: sections.text('host.kernel').trim(),
@@ -138,10 +133,11 @@ export const hostFamily: Family<HostFacts> = {
       ...eviction(sections.optional('host.eviction') ?? ''),
       uplink: uplink(sections, about),
       ...(nameServers.length > 0 && { nameServers: [...new Set(nameServers)].slice(0, mostNameServers) }),
-      commands: Object.fromEntries(pairs('host.commands').map(([key, value]) => [key, value === 'yes'])),
-      ...(sections.optional('host.bundled') ? { bundled: Object.fromEntries(pairs('host.bundled')) } : {}),
-      services: Object.fromEntries(pairs('host.services').map(([key, value]) => [key, value || 'unknown'])),
-      resolves: Object.fromEntries(pairs('host.resolves').map(([key, value]) => [key, value || null])),
+      commands: Object.fromEntries(
+        pairsIn(sections.text('host.commands')).map(([key, value]) => [key, value === 'yes']),
+      ),
+      ...(bundled.length > 0 && { bundled: Object.fromEntries(bundled) }),
+      services: unitStatesIn(sections.text('host.services')),
     }
   },
 }

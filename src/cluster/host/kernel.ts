@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Family } from '../../model/facts/family.ts'
+import { linesIn, pairsIn } from './lines.ts'
 
 /**
  * The kernel's options, file systems, settings and drivers that Cilium depends on.
@@ -12,8 +13,8 @@ export const kernelSchema = z.object({
   config: z.object({ file: z.string(), options: z.record(z.string(), z.enum(['y', 'm'])) }).nullable(),
   /** Modules that belong to the kernel but are not installed, as on a Raspberry Pi without linux-modules-extra. */
   missingModules: z.array(z.string()),
-  /** Those of bpf and cgroup2 that the kernel has. */
-  filesystems: z.array(z.string()),
+  /** Only in facts of an older version. Nothing uses it. */
+  filesystems: z.array(z.string()).exactOptional(),
   /** Where bpf and cgroup2 are mounted. */
   mounts: z.array(z.object({ type: z.string(), path: z.string() })),
   /** By name, such as net.ipv4.ip_forward. Settings that do not exist are absent. */
@@ -43,16 +44,8 @@ declare module '../../model/facts/facts.ts' {
   }
 }
 
-const lines = (text: string | null) => (text ?? '').split('\n').filter((line) => line !== '')
-
-const pairs = (text: string | null) =>
-  lines(text).map((line) => {
-    const at = line.indexOf(' ')
-    return [line.slice(0, at), line.slice(at + 1)] as const
-  })
-
 function configOf(text: string | null): KernelFacts['config'] {
-  const [file, ...rest] = lines(text)
+  const [file, ...rest] = linesIn(text)
   if (file === undefined) return null
   const options = rest.flatMap((line) => {
     const [, name, value] = /^CONFIG_([A-Z0-9_]+)=([ym])$/.exec(line) ?? []
@@ -61,30 +54,28 @@ function configOf(text: string | null): KernelFacts['config'] {
   return { file, options: Object.fromEntries(options) }
 }
 
-function endsSocketsOf(config: KernelFacts['config']): Pick<KernelFacts, 'endsSockets'> {
-  const needed = ['INET_DIAG', 'INET_UDP_DIAG', 'INET_DIAG_DESTROY']
-  return config === null ? {} : { endsSockets: needed.every((name) => name in config.options) }
-}
+const endingSockets = ['INET_DIAG', 'INET_UDP_DIAG', 'INET_DIAG_DESTROY']
 
 export const kernelFamily: Family<KernelFacts> = {
   script: shellFile(import.meta.url, './read-kernel.sh'),
-  parse: (sections) => ({
-    arch: sections.text('kernel.arch').trim(),
-    config: configOf(sections.optional('kernel.config')),
-    missingModules: lines(sections.optional('kernel.modules')),
-    filesystems: lines(sections.text('kernel.filesystems')),
-    mounts: pairs(sections.text('kernel.mounts')).map(([type, path]) => ({ type, path })),
-    sysctls: Object.fromEntries(pairs(sections.text('kernel.sysctls'))),
-    // grep ends with 1 when no file matches.
-    lateRpFilter: lines(sections.get('kernel.late')?.stdout.toString('utf8') ?? ''),
-    sysctlWritable: sections.get('kernel.writable')?.code === 0,
-    ...(sections.get('kernel.btf') ? { btf: sections.get('kernel.btf')?.code === 0 } : {}),
-    ...(sections.get('kernel.xfrm') && { xfrm: sections.get('kernel.xfrm')?.code === 0 }),
-    ...endsSocketsOf(configOf(sections.optional('kernel.config'))),
-    drivers: Object.fromEntries(pairs(sections.optional('kernel.drivers'))),
-    ...((sections.get('kernel.routing-pods')?.code ?? 0) !== 0 && { routingUnread: true as const }),
-    ...(sections.optional('kernel.routing-pods') !== null && {
-      routingPods: sections.lines('kernel.routing-pods'),
-    }),
-  }),
+  parse(sections) {
+    const config = configOf(sections.optional('kernel.config'))
+    const [btf, xfrm, routing] = ['btf', 'xfrm', 'routing-pods'].map((name) => sections.get(`kernel.${name}`))
+    return {
+      arch: sections.text('kernel.arch').trim(),
+      config,
+      missingModules: linesIn(sections.optional('kernel.modules')),
+      mounts: pairsIn(sections.text('kernel.mounts')).map(([type, path]) => ({ type, path })),
+      sysctls: Object.fromEntries(pairsIn(sections.text('kernel.sysctls'))),
+      // grep ends with 1 when no file matches.
+      lateRpFilter: linesIn(sections.get('kernel.late')?.stdout.toString('utf8') ?? ''),
+      sysctlWritable: sections.get('kernel.writable')?.code === 0,
+      ...(btf && { btf: btf.code === 0 }),
+      ...(xfrm && { xfrm: xfrm.code === 0 }),
+      ...(config && { endsSockets: endingSockets.every((name) => name in config.options) }),
+      drivers: Object.fromEntries(pairsIn(sections.optional('kernel.drivers'))),
+      ...(routing?.code === 0 && { routingPods: sections.lines('kernel.routing-pods') }),
+      ...(routing && routing.code !== 0 && { routingUnread: true as const }),
+    }
+  },
 }

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Facts "host": the machine itself. Arguments: the names of all nodes; each is resolved here.
+# Facts "host": the machine itself.
 # Runs after facts/prelude.sh. Changes nothing.
 # shellcheck disable=SC2154 # find-k3s.sh sets k3s_data, path.sh sets bundled
 
@@ -27,9 +27,6 @@ eviction() {
     awk '/^[^ \t#]/ { on = /^eviction(Hard|Soft):/ } on && !/^[ \t]*#/' "$path"
   done
 }
-resolve_one() { found=$(timeout $((5 * pace)) getent ahosts "$1"); echo "$1 ${found%% *}"; }
-# All at the same time, because each may wait for a name server that does not answer.
-resolve() { { for name in "$@"; do resolve_one "$name" & done; wait; } | sort; }
 # systemd-resolved names its own address in the second file, and its servers in the first.
 name_servers() { cat /run/systemd/resolve/resolv.conf /etc/resolv.conf 2>/dev/null | awk '$1 == "nameserver" { print $2 }'; }
 # The gaps between these times are what it costs to start a program.
@@ -48,4 +45,3 @@ emit host.dns name_servers
 emit host.commands programs
 emit host.bundled only_of_k3s
 emit host.services unit_states ufw firewalld nftables docker systemd-networkd NetworkManager
-emit host.resolves resolve "$@"

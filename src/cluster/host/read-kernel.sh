@@ -4,8 +4,7 @@
 
 . ./sysctls.sh
 # Options that are built in, or always part of another.
-kernel_built_in='BPF BPF_SYSCALL BPF_JIT NET_CLS_ACT CRYPTO_SHA1 CRYPTO_USER_API_HASH CGROUPS CGROUP_BPF PERF_EVENTS
-  SCHEDSTATS FIB_RULES NETFILTER_XT_TARGET_MARK'
+kernel_built_in='BPF BPF_SYSCALL NET_CLS_ACT CGROUPS CGROUP_BPF FIB_RULES NETFILTER_XT_TARGET_MARK'
 # Options, and the module that each brings if it is built as one. Only these can be missing from the disk.
 kernel_modules='NET_CLS_BPF=cls_bpf NET_SCH_INGRESS=sch_ingress VXLAN=vxlan IP_SET=ip_set IP_SET_HASH_IP=ip_set_hash_ip
   NETFILTER_XT_SET=xt_set NETFILTER_XT_MATCH_COMMENT=xt_comment NETFILTER_XT_MATCH_MARK=xt_mark
@@ -73,7 +72,6 @@ emit kernel.arch uname -m
 emit kernel.config printf '%s\n' "$kernel_options"
 emit kernel.modules kernel_missing_modules
 [ -z "$kernel_options" ] || emit kernel.xfrm kernel_xfrm
-emit kernel.filesystems awk '$NF == "bpf" || $NF == "cgroup2" { print $NF }' /proc/filesystems
 emit kernel.mounts awk '$3 == "bpf" || $3 == "cgroup2" { print $3, $2 }' /proc/self/mounts
 emit kernel.sysctls kernel_sysctls
 emit kernel.late kernel_late

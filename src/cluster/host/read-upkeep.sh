@@ -26,15 +26,13 @@ upkeep_tuning() {
 }
 # A file that names an interface of Cilium too has been adapted.
 upkeep_unadapted() { "$@" | while read -r file; do grep -qs cilium_ "$file" || echo "$file"; done; }
-upkeep_tuned=$(upkeep_unadapted upkeep_tuning)
 # ethtool -K, or a key of systemd.link(5) such as TransmitChecksumOffload.
 # ethtool counts if its interface is flannel's, or comes from a variable, from udev or from xargs.
 upkeep_offloads() {
-  printf '%s\n' "$upkeep_tuned" | while read -r file; do
-    [ -z "$file" ] || grep -lsE '^[^#]*(ethtool.* (-K|--offload|--features) +[^ ]*(flannel|[%{$\\])|Offload *=)' "$file"
+  upkeep_unadapted upkeep_tuning | while read -r file; do
+    grep -lsE '^[^#]*(ethtool.* (-K|--offload|--features) +[^ ]*(flannel|[%{$\\])|Offload *=)' "$file"
   done
 }
-emit upkeep.tuning printf '%s\n' "$upkeep_tuned"
 emit upkeep.offloads upkeep_offloads
 emit upkeep.killing upkeep_unadapted upkeep_naming 'k3s-(killall|uninstall|agent-uninstall)\.sh'
 # Programs that configure every interface that their lists do not spare.

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Family } from '../../model/facts/family.ts'
+import { linesIn, unitStatesIn } from './lines.ts'
 
 const linkManagers = ['connman', 'dhcpcd'] as const
 
@@ -12,9 +13,9 @@ export const upkeepSchema = z.object({
   aptInstalls: z.boolean().nullable(),
   /** systemd-networkd's ManageForeign* settings. An absent one is "yes": networkd.conf(5). */
   networkd: z.record(z.string(), z.string()),
-  /** Files that change flannel's network interfaces. Such changes do not apply to Cilium's. */
-  flannelTuning: z.array(z.string()),
-  /** Those of them that set offloads. Absent: none, or facts of an older version. */
+  /** Only in facts of an older version. Nothing uses it. */
+  flannelTuning: z.array(z.string()).exactOptional(),
+  /** Files that set the offloads of flannel's interfaces, and not of Cilium's. Absent: none, or facts of an older version. */
   flannelOffloads: z.array(z.string()).exactOptional(),
   /** Files that call k3s-killall.sh, or a script of K3s that does. Absent in facts of an older version. */
   killing: z.array(z.string()).exactOptional(),
@@ -33,17 +34,6 @@ declare module '../../model/facts/facts.ts' {
   }
 }
 
-const lines = (text: string) => text.split('\n').filter((line) => line !== '')
-
-function unitStates(text: string): UpkeepFacts['units'] {
-  return Object.fromEntries(
-    lines(text).map((line) => {
-      const [unit = '', state = ''] = line.split(' ')
-      return [unit, state || 'unknown']
-    }),
-  )
-}
-
 function settings(text: string): UpkeepFacts['networkd'] {
   const found = [...text.matchAll(/^[ \t]*(ManageForeign\w+)[ \t]*=[ \t]*(\S+)/gm)]
   return Object.fromEntries(found.map(([, key = '', value = '']) => [key, value]))
@@ -53,13 +43,13 @@ function settings(text: string): UpkeepFacts['networkd'] {
 const mostNames = 200
 
 function namesOf(servers: string, hosts: string): NonNullable<UpkeepFacts['names']> {
-  const names = lines(hosts.toLowerCase())
-  return { servers: lines(servers), inHostsFile: names.length > mostNames ? null : [...new Set(names)] }
+  const names = linesIn(hosts.toLowerCase())
+  return { servers: linesIn(servers), inHostsFile: names.length > mostNames ? null : [...new Set(names)] }
 }
 
 /** The names and patterns after a key, with commas or blanks between them. */
 const listed = (text: string, key: RegExp): string[] =>
-  lines(text)
+  linesIn(text)
     .map((line) =>
       line
         .replace(/#.*/, '')
@@ -74,20 +64,19 @@ export const upkeepFamily: Family<UpkeepFacts> = {
   script: shellFile(import.meta.url, './read-upkeep.sh'),
   parse(sections) {
     const said = (name: string) => sections.get(name)?.stdout.toString('utf8') ?? ''
-    const flannelOffloads = lines(said('upkeep.offloads'))
+    const flannelOffloads = linesIn(said('upkeep.offloads'))
     const linkLists = linkManagers.flatMap((program) => {
       const text = said(`upkeep.${program}`)
       const denied = listed(text, /^(NetworkInterfaceBlacklist|denyinterfaces)$/)
       return text === '' ? [] : { program, denied, allowed: listed(text, /^allowinterfaces$/) }
     })
     return {
-      units: unitStates(said('upkeep.units')),
+      units: unitStatesIn(said('upkeep.units')),
       aptInstalls: sections.get('upkeep.apt') ? /"[1-9]\d*"/.test(said('upkeep.apt')) : null,
       networkd: settings(said('upkeep.networkd')),
-      flannelTuning: lines(said('upkeep.tuning')),
       ...(flannelOffloads.length > 0 && { flannelOffloads }),
       ...(linkLists.length > 0 && { linkLists }),
-      killing: lines(said('upkeep.killing')),
+      killing: linesIn(said('upkeep.killing')),
       ...(sections.get('upkeep.hosts')?.code === 0 && {
         names: namesOf(said('upkeep.resolvers'), said('upkeep.hosts')),
       }),

@@ -7,7 +7,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, onEachNode, orFine, readAgain } from '../../model/steps/finding.ts'
 import { isStopped } from './unit.ts'
-import { virtualAddressShared, virtualHolders, virtualKept } from './virtual-address.ts'
+import { virtualAddressShared, virtualKept } from './virtual-address.ts'
 
 const check = about('api-address', "every node reaches the API at the address in Cilium's values")
 
@@ -74,73 +74,19 @@ export const agentsFindApi: Rule = {
   examples: [{ fires: { 'inventory.cilium.values.k8sServiceHost': 'auto' }, remedy: 'undo' }],
 }
 
-/** Pods of programs that announce addresses, such as kube-vip and MetalLB. */
-const announcers = /^(kube-vip|metallb-speaker|speaker|kube-vip-ds)(-|$)/
-
-const hostOf = (url: string): string | null => URL.parse(url)?.hostname.replace(/^\[|\]$/g, '') ?? null
-
-const inFront = about('api-load-balancer', 'no load balancer or virtual address is affected')
+const inFront = about('api-load-balancer', 'no load balancer on a node reacts to the restarts of K3s')
 
 export function virtualAddresses(facts: Facts): Finding[] {
-  // Of several addresses on one interface, any but the node's own may move to another node.
-  const own = new Set([
-    ...facts.kube.nodes.map(({ internalIp }) => internalIp),
-    ...Object.values(facts.nodes).flatMap(({ name, address, network }) => [
-      name,
-      address,
-      ...network.links.flatMap((link) => {
-        const all = link.addresses.map((one) => one.split('/')[0] ?? '')
-        const ipv4 = all.filter((one) => !one.includes(':'))
-        return ipv4.length > 1 ? all.filter((one) => !ipv4.includes(one)) : all
-      }),
-    ]),
-    '127.0.0.1',
-  ])
-  const joined = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
-    const host = hostOf(k3s.flags.server?.value ?? '')
-    return host === null || host === '' || own.has(host) ? [] : [{ name, host }]
-  })
-  const hosts = Map.groupBy(joined, ({ host }) => host)
-  const fronts = [...hosts].map(([host, nodes]) =>
-    inFront.warns(
-      `${firstFew(nodes.map(({ name }) => name))} reach the API through ${host}, which may be a load balancer or a virtual address`,
-      'if that address is a load balancer or a virtual address, it sees the API as down during the announced outage. Afterwards, check that it forwards requests again',
-    ),
-  )
-  const further = [...virtualHolders(facts)]
-    .filter(([address, holders]) => !hosts.has(address) && holders.length === 1)
-    .map(([address, [holder]]) =>
-      inFront
-        .on(holder)
-        .notes(
-          `${holder} has the additional address ${address}, which may be a virtual address for the API`,
-          'if that is a virtual address, it may move or be down while K3s restarts. Afterwards, check that one server has the address',
-        ),
-    )
-  const balancers = onEachNode(facts, 'upkeep', inFront, ({ units }, here, { name }) => {
+  const balancers = onEachNode(facts, 'upkeep', inFront, ({ units }, here) => {
     const active = ['haproxy.service', 'keepalived.service'].filter((unit) => units[unit] === 'active')
     return active.length === 0
       ? null
       : here.warns(
-          `${active.join(' and ')} runs on ${name}`,
+          `${active.join(' and ')} runs here, and sees the API as down while K3s restarts`,
           'check that this program does not move addresses or traffic when its health checks fail during the announced outage',
         )
   })
-  const pods = facts.kube.pods.filter((pod) => announcers.test(pod.name))
-  const inCluster =
-    pods.length === 0
-      ? []
-      : [
-          inFront.notes(
-            `${firstFew([...new Set(pods.map((pod) => pod.owner ?? pod.name))])} announces addresses from inside the cluster`,
-            'after the move, test every LoadBalancer address from outside',
-          ),
-        ]
-  return orFine(
-    [...virtualAddressShared(facts), ...fronts, ...further, ...balancers, ...inCluster],
-    inFront,
-    'none found',
-  )
+  return orFine([...virtualAddressShared(facts), ...balancers], inFront, 'no node runs HAProxy or keepalived')
 }
 
 export const balancersOfApiNamed: Rule = {

@@ -99,7 +99,7 @@ function templateFindings({ name, k3s }: NodeFacts): Finding[] {
   return [
     k3s.templateKeepsCni
       ? here.warns(
-          `${name} has a containerd template that adds to K3s' own configuration, and names no CNI directory. The move was never tested with a custom containerd template`,
+          "the node has a containerd template that adds to K3s' own configuration, and names no CNI directory. The move was never tested with a custom containerd template",
           'after the run, test the pods that need that template, such as those with a GPU',
         )
       : here.blocks(

@@ -1,5 +1,6 @@
 import semver from 'semver'
 import { z } from 'zod'
+import { unlessThrown } from '../../base/errors.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
@@ -57,19 +58,20 @@ export function serverFlagsAgree(facts: Facts): Finding[] {
 }
 
 /** Flags that the move changes or depends on. Only servers have them. */
-const serverOnly = ['flannel-backend', 'disable-network-policy', 'disable-kube-proxy', 'cluster-cidr', 'service-cidr']
+export const serverOnly = [
+  'flannel-backend',
+  'disable-network-policy',
+  'disable-kube-proxy',
+  'cluster-cidr',
+  'service-cidr',
+]
 
 const wordsSchema = z.array(z.string())
 
 const variablesSchema = z.record(z.string(), z.string())
 
-function annotated<T>(schema: z.ZodType<T>, text: string | undefined): T | null {
-  try {
-    return schema.parse(JSON.parse(text ?? ''))
-  } catch {
-    return null
-  }
-}
+const annotated = <T>(schema: z.ZodType<T>, text = ''): T | null =>
+  unlessThrown(() => schema.parse(JSON.parse(text))) ?? null
 
 export interface Started extends Flags {
   /** false: the facts are of an older version, which masked all variables. */
@@ -119,16 +121,15 @@ const flagsAtStart = (facts: Facts, node: string) => atStart(facts, node)?.flags
 
 /** Whether a server's files have this value, and its K3s is known to run with another. */
 export const awaitsRestart = (facts: Facts, key: string, value: string): boolean =>
-  Object.values(facts.nodes).some(({ name, unit, k3s }) => {
-    const started = unit.role === 'server' ? flagsAtStart(facts, name) : null
+  serversOf(facts).some(({ name, k3s }) => {
+    const started = flagsAtStart(facts, name)
     return started !== null && k3s.flags[key]?.value === value && started[key]?.value !== value
   })
 
 const applied = about('k3s-flags-applied', 'K3s runs with the flags in its files')
 
 export function flagsInForce(facts: Facts): Finding[] {
-  return Object.values(facts.nodes).flatMap(({ name, unit, k3s: { flags } }) => {
-    if (unit.role !== 'server') return []
+  return serversOf(facts).flatMap(({ name, k3s: { flags } }) => {
     const here = applied.on(name)
     const started = flagsAtStart(facts, name)
     // If the run restarts K3s, `startsKnown` blocks.
@@ -206,20 +207,14 @@ export function flagsSupported(facts: Facts, accepted: readonly string[]): Findi
     return [...Map.groupBy(open, (flag) => unsupported[flag.name]?.why ?? flag.name).values()].map((flags) => {
       const known = unsupported[flags[0]?.name ?? '']
       const which = flags.map((flag) => `${flag.name} (${flag.from})`).join(' with ')
-      return known === undefined
-        ? allKnown
-            .on(name)
-            .unknown(
-              `${which} is a flag that migrate does not know, so its effect on the network is unknown`,
-              `look the flag up in K3s' documentation. If it does not affect the network, add it to the inventory under k3s.harmlessFlags`,
-            )
-        : allKnown
-            .on(name)
-            .blocks(
-              `${which} is not supported: ${known.why}`,
-              known.instead ??
-                (known.stays ? 'stay with flannel' : 'remove the flag and restart K3s, or stay with flannel'),
-            )
+      const here = allKnown.on(name)
+      if (known === undefined)
+        return here.unknown(
+          `${which} is a flag that migrate does not know, so its effect on the network is unknown`,
+          `look the flag up in K3s' documentation. If it does not affect the network, add it to the inventory under k3s.harmlessFlags`,
+        )
+      const fix = known.stays ? 'stay with flannel' : 'remove the flag and restart K3s, or stay with flannel'
+      return here.blocks(`${which} is not supported: ${known.why}`, known.instead ?? fix)
     })
   })
   return orFine(found, allKnown, 'yes')
@@ -228,52 +223,50 @@ export function flagsSupported(facts: Facts, accepted: readonly string[]): Findi
 export const writable = about('k3s-flags-writable', "K3s' flags can be changed")
 
 export function flagsEditable(facts: Facts, wantedOn: (server: string) => Readonly<Record<string, string>>): Finding[] {
-  const found = Object.values(facts.nodes)
-    .filter(({ unit }) => unit.role === 'server')
-    .flatMap(({ name, k3s }) => {
-      const here = writable.on(name)
-      const wanted = wantedOn(name)
-      const config = k3s.config ?? defaultConfig
-      const inVariable = Object.keys(wanted).filter(
-        (key) => k3s.flags[key]?.value !== wanted[key] && isFromVariable(k3s.flags[key]?.from ?? ''),
+  const found = serversOf(facts).flatMap(({ name, k3s }) => {
+    const here = writable.on(name)
+    const wanted = wantedOn(name)
+    const config = k3s.config ?? defaultConfig
+    const inVariable = Object.keys(wanted).filter(
+      (key) => k3s.flags[key]?.value !== wanted[key] && isFromVariable(k3s.flags[key]?.from ?? ''),
+    )
+    const asLines = (keys: readonly string[]) => keys.map((key) => `"${key}: ${k3s.flags[key]?.value}"`).join(' and ')
+    if (inVariable.length > 0)
+      return here.blocks(
+        `${inVariable.join(' and ')} on ${name} is set by ${k3s.flags[inVariable[0] ?? '']?.from}`,
+        `remove the setting from the variable, and write ${asLines(inVariable)} into ${config}`,
       )
-      const asLines = (keys: readonly string[]) => keys.map((key) => `"${key}: ${k3s.flags[key]?.value}"`).join(' and ')
-      if (inVariable.length > 0)
+    const files = k3sFlags.diff(facts, name, { flags: wanted })?.files ?? []
+    return files.flatMap(({ path, kind, edits, notPlain }) => {
+      const keys = edits.map(({ key }) => key)
+      const isUnit = kind === 'unit'
+      if (!isUnit && /^https?:/.test(config))
         return here.blocks(
-          `${inVariable.join(' and ')} on ${name} is set by ${k3s.flags[inVariable[0] ?? '']?.from}`,
-          `remove the setting from the variable, and write ${asLines(inVariable)} into ${config}`,
+          `K3s on ${name} reads its configuration from ${config}`,
+          'save the configuration as a file on the node, name that file in --config or K3S_CONFIG_FILE, and restart K3s',
         )
-      const files = k3sFlags.diff(facts, name, { flags: wanted })?.files ?? []
-      return files.flatMap(({ path, kind, edits, notPlain }) => {
-        const keys = edits.map(({ key }) => key)
-        const isUnit = kind === 'unit'
-        if (!isUnit && /^https?:/.test(config))
-          return here.blocks(
-            `K3s on ${name} reads its configuration from ${config}`,
-            'save the configuration as a file on the node, name that file in --config or K3S_CONFIG_FILE, and restart K3s',
-          )
-        if (!isUnit && semver.coerce(k3s.version) !== null && !readsDropIns(k3s.version))
-          return here.blocks(
-            `K3s ${k3s.version} on ${name} reads no drop-ins, and the run writes its flags into one`,
-            'upgrade K3s first, one minor version at a time, to one that Cilium is tested with',
-          )
-        const moveOut = `take ${keys.map((key) => `--${key}`).join(' and ')} out of the unit's arguments, write ${asLines(keys)} into ${config}, then: systemctl daemon-reload`
-        if ((k3s.readOnly ?? []).some((one) => path === one || path.startsWith(`${one}/`)))
-          return here.blocks(
-            `${path} on ${name} cannot be written: its file system is read-only`,
-            isUnit ? moveOut : `make ${config}.d writable, or start K3s with --config and a file in a writable folder`,
-          )
-        if (notPlain)
-          return here.blocks(
-            `${path} on ${name} has ${keys.join(' and ')}, but not as a plain line that can be edited`,
-            isUnit ? moveOut : `write ${asLines(keys)} there`,
-          )
-        if (!isUnit) return []
-        return here.warns(
-          `${path} on ${name} has ${keys.join(' and ')} among its arguments, so the run edits it. A playbook or K3s' install script that writes the unit again would undo that`,
-          `after the run, give your playbook or install command ${asArguments(edits)}. Or now: ${moveOut}`,
+      if (!isUnit && semver.coerce(k3s.version) !== null && !readsDropIns(k3s.version))
+        return here.blocks(
+          `K3s ${k3s.version} on ${name} reads no drop-ins, and the run writes its flags into one`,
+          'upgrade K3s first, one minor version at a time, to one that Cilium is tested with',
         )
-      })
+      const moveOut = `take ${keys.map((key) => `--${key}`).join(' and ')} out of the unit's arguments, write ${asLines(keys)} into ${config}, then: systemctl daemon-reload`
+      if ((k3s.readOnly ?? []).some((one) => path === one || path.startsWith(`${one}/`)))
+        return here.blocks(
+          `${path} on ${name} cannot be written: its file system is read-only`,
+          isUnit ? moveOut : `make ${config}.d writable, or start K3s with --config and a file in a writable folder`,
+        )
+      if (notPlain)
+        return here.blocks(
+          `${path} on ${name} has ${keys.join(' and ')}, but not as a plain line that can be edited`,
+          isUnit ? moveOut : `write ${asLines(keys)} there`,
+        )
+      if (!isUnit) return []
+      return here.warns(
+        `${path} has ${keys.join(' and ')} among its arguments, so the run edits it. A playbook or K3s' install script that writes the unit again would undo that`,
+        `after the run, give your playbook or install command ${asArguments(edits)}. Or now: ${moveOut}`,
+      )
     })
+  })
   return orFine(found, writable, 'yes')
 }

@@ -5,18 +5,16 @@ import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
-import { clusterDevice } from '../host/cluster-device.ts'
 import { atStart } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
 import { isActive } from './unit.ts'
 
 export const addressSame = about('k3s-node-address', 'K3s will keep the address of its node')
 
-const ipv4Of = ({ network }: NodeFacts, device: string | undefined): string[] | undefined =>
-  network.links.find(({ name }) => name === device)?.addresses.filter((one) => ipaddr.IPv4.isValidCIDR(one))
-
-const globalOf = (node: NodeFacts, device: string | undefined): string[] =>
-  (ipv4Of(node, device) ?? []).filter((one) => !/^(127|169\.254)\./.test(one)).map((one) => one.replace(/\/.*/, ''))
+const globalOf = ({ network }: NodeFacts, device: string | undefined): string[] =>
+  (network.links.find(({ name }) => name === device)?.addresses ?? [])
+    .filter((one) => ipaddr.IPv4.isValidCIDR(one) && !/^(127|169\.254)\./.test(one))
+    .map((one) => one.replace(/\/.*/, ''))
 
 /**
  * The only address of `flannel-iface`, or else the first of the main table's first route to 0.0.0.0, whatever its prefix length is.
@@ -93,7 +91,7 @@ export const addressKept: Rule = {
     ...Object.values(now.nodes).flatMap(
       (node) => (isActive(node.unit) && !startFails(now, node) && addressChanges(now, node)) || [],
     ),
-    ...(made.length === 0 && effects.has('switches-pods') ? nodeIpSet(now) : []),
+    ...(made.length === 0 && effects.has('switches-pods') ? ciliumAddressesTaken(now) : []),
   ],
   reason:
     'Without `node-ip`, K3s takes the address of `flannel-iface` at each start, or else the first one of the interface with the default route.',
@@ -108,34 +106,15 @@ export const addressKept: Rule = {
   ],
 }
 
-/**
- * The risk that remains beside `addressKept`: a K3s that starts beside Cilium may take the address of cilium_host for its
- * own. With only one address on the uplink there is nothing to confuse.
- */
-export function nodeIpSet(facts: Facts): Finding[] {
-  return Object.values(facts.nodes).flatMap((node) => {
-    const { name, k3s } = node
-    const here = addressSame.on(name)
-    const set = k3s.flags['node-ip']
-    if (set) return here.fine(`node-ip is ${set.value}`)
-    if (startFails(facts, node) || addressChanges(facts, node)) return []
-    if (hasCiliumAddress(facts, node))
-      return here.warns(
-        `node-ip is not set on ${name}, and K3s has taken an address of the pods' network for the node. That can happen again when K3s restarts`,
-        howToKeep(facts, node),
-      )
-    const device = clusterDevice(facts, name)?.name
-    const [onUplink, known] = [ipv4Of(node, device), objectOf(facts, node)?.internalIp]
-    if (onUplink === undefined || known === undefined)
-      return here.unsure(
-        `node-ip is not set on ${name}, and the addresses of its uplink are not known`,
-        `set node-ip in ${k3s.config ?? defaultConfig}`,
-      )
-    return onUplink.length === 1 && onUplink[0]?.startsWith(`${known}/`)
-      ? here.fine(`${known} is the only address of ${device}`)
-      : here.warns(
-          `node-ip is not set on ${name}, and its uplink has several addresses: ${firstFew(onUplink)}. The cluster uses ${known}. K3s takes the first, and it is not known which one that will be when K3s restarts`,
+/** A K3s that starts beside Cilium may take the address of cilium_host for its own. */
+export const ciliumAddressesTaken = (facts: Facts): Finding[] =>
+  Object.values(facts.nodes)
+    .filter((node) => !node.k3s.flags['node-ip'] && hasCiliumAddress(facts, node) && !startFails(facts, node))
+    .map((node) =>
+      addressSame
+        .on(node.name)
+        .warns(
+          "node-ip is not set, and K3s has taken an address of the pods' network for the node. That can happen again when K3s restarts",
           howToKeep(facts, node),
-        )
-  })
-}
+        ),
+    )

@@ -1,4 +1,5 @@
 /** Edits of K3s' flags and files that its next start would apply. */
+
 import { unlessThrown } from '../../base/errors.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
@@ -8,7 +9,7 @@ import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { datastoreOf } from '../datastore/kind.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import type { Flags } from './effective-flags.ts'
-import { atStart, type Started, startedWith } from './flag-checks.ts'
+import { atStart, type Started, serverOnly, startedWith } from './flag-checks.ts'
 import { argumentIn, isOwnDropIn } from './flag-edits.ts'
 import { isConfig } from './flags.ts'
 import { flagsSetBy } from './flags-set.ts'
@@ -187,16 +188,13 @@ function datastoreChanges({ k3s, etcd }: NodeFacts, started: Started): Pending[]
 
 const check = about('k3s-flags-applied', 'K3s runs with the flags in its files')
 
-/** Those that a run may edit in K3s' unit. Pre-flight compares them in `flagsInForce`. */
-const networkFlags = ['flannel-backend', 'disable-network-policy', 'disable-kube-proxy', 'cluster-cidr', 'service-cidr']
-
 /** A run or its rollback may have been interrupted between its edit of the unit and the reload. */
 function isOwnEdit({ name, k3s: { files, flags } }: NodeFacts, path: string, { facts, made }: Situation): boolean {
   const text = files[path]?.text ?? ''
   const isRestored = text === facts.nodes[name]?.k3s.files[path]?.text
   return (
     made.length > 0 &&
-    networkFlags.some((key) => flags[key]?.from === path && (isRestored || argumentIn(text, key) !== flags[key].value))
+    serverOnly.some((key) => flags[key]?.from === path && (isRestored || argumentIn(text, key) !== flags[key].value))
   )
 }
 
@@ -259,7 +257,7 @@ function steadyIn({ made, undone }: Situation): string[] {
   const own = flagsSetBy(made).map(({ key }) => key)
   return made.length === 0
     ? []
-    : networkFlags.filter((key) => key.endsWith('-cidr') || (undone.length === 0 && !own.includes(key)))
+    : serverOnly.filter((key) => key.endsWith('-cidr') || (undone.length === 0 && !own.includes(key)))
 }
 
 export const noEditPending: Rule = {

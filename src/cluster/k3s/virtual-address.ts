@@ -33,7 +33,7 @@ export function virtualApiAddresses(facts: Facts): { address: string; holder: st
 }
 
 /** The servers that have each virtual address. */
-export const virtualHolders = (facts: Facts): Map<string, string[]> =>
+const virtualHolders = (facts: Facts): Map<string, string[]> =>
   new Map(
     [...Map.groupBy(virtualApiAddresses(facts), ({ address }) => address)].map(([address, alike]) => [
       address,

@@ -52,12 +52,9 @@ export function endpointsReady(facts: Facts): Finding[] {
         `these endpoints are not ready: ${firstFew(unready)}`,
         "read the log of Cilium's agent on that node",
       )
-    return missing.length === 0
-      ? here.fine(`${ofPods.length} pods`)
-      : here.notes(
-          `${missing.length} pods have no Cilium endpoint yet`,
-          'nothing to do: the switch to Cilium creates these endpoints first',
-        )
+    return here.fine(
+      `${ofPods.length} pods${missing.length > 0 ? `; the switch first adopts ${missing.length} more` : ''}`,
+    )
   })
 }
 

@@ -29,23 +29,16 @@ const notTuned = about('flannel-device-settings', "no setting applies only to fl
 function flannelTuned(facts: Facts): Finding[] {
   const successor = successors[backendOf(facts)]
   if (successor === null) return []
-  return onEachNode(facts, 'upkeep', notTuned, ({ flannelTuning, flannelOffloads = [] }, here) => {
+  return onEachNode(facts, 'upkeep', notTuned, ({ flannelOffloads = [] }, here) =>
     // A single node sends nothing through its tunnel.
-    if (flannelOffloads.length > 0 && facts.kube.nodes.length > 1)
-      return here.harms(
-        namesOf('workaround-ends', flannelOffloads),
-        `${firstFew(flannelOffloads)} sets the offloads of flannel's interface, as one does for a network card that corrupts tunnelled packets. That will not apply to Cilium's interface ${successor}, so connections between nodes would meet that fault again`,
-        `do the same for ${successor} in that file, in a way that acts as soon as that interface appears, such as a udev rule`,
-      )
-    return flannelTuning.length === 0
-      ? here.fine(
-          "no unit, script, cron job, udev rule or network file in the usual places names only flannel's interfaces",
-        )
-      : here.warns(
-          `${firstFew(flannelTuning)} names flannel. The settings for flannel's interface will not apply to Cilium's interface ${successor}, and it is not known what they are for`,
-          `if Cilium's interface needs them too, do the same for ${successor} in that file`,
-        )
-  })
+    flannelOffloads.length === 0 || facts.kube.nodes.length === 1
+      ? here.fine("no file in the usual places sets offloads that Cilium's tunnel would lack")
+      : here.harms(
+          namesOf('workaround-ends', flannelOffloads),
+          `${firstFew(flannelOffloads)} sets the offloads of flannel's interface, as one does for a network card that corrupts tunnelled packets. That will not apply to Cilium's interface ${successor}, so connections between nodes would meet that fault again`,
+          `do the same for ${successor} in that file, in a way that acts as soon as that interface appears, such as a udev rule`,
+        ),
+  )
 }
 
 export const cardsCarryTunnel: Rule = {

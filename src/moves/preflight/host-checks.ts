@@ -150,7 +150,7 @@ function filesLeftAlone(facts: Facts): Finding[] {
     return active.length === 0
       ? here.fine('none is active')
       : here.warns(
-          `${active.join(' and ')} can overwrite K3s' files and restart K3s on ${name}`,
+          `${active.join(' and ')} can overwrite K3s' files and restart K3s`,
           `stop that program until the run is done: systemctl stop ${active.join(' ')}. Before you start it again, give it the K3s flags that the run has set`,
         )
   })

@@ -19,8 +19,6 @@ const essential = [
 ]
 /** Cilium masquerades with iptables here, and kube-proxy stays. */
 const masquerading = ['NETFILTER_XT_SET', 'IP_SET', 'IP_SET_HASH_IP', 'NETFILTER_XT_MATCH_COMMENT']
-/** Cilium's documentation lists them. 1.13.9 ran without CRYPTO_USER_API_HASH and SCHEDSTATS. */
-const recommended = ['BPF_JIT', 'CRYPTO_SHA1', 'CRYPTO_USER_API_HASH', 'PERF_EVENTS', 'SCHEDSTATS']
 /** For policies on layer 7 and with DNS names. */
 const proxy = [
   'NETFILTER_XT_TARGET_TPROXY',
@@ -44,38 +42,29 @@ export const hasOptions = about('kernel-options', 'the kernel has the options th
 
 export function kernelOptions(facts: Facts, hasTunnel: boolean): Finding[] {
   const isUsed = (name: string) => name.toUpperCase() !== 'VXLAN' || hasTunnel
-  return onEachNode(facts, 'kernel', hasOptions, ({ config, filesystems, ...kernel }, here, node) => {
+  return onEachNode(facts, 'kernel', hasOptions, ({ config, ...kernel }, here, node) => {
     const missingModules = kernel.missingModules.filter(isUsed)
     if (missingModules.length > 0)
       return here.blocks(`these kernel modules are not installed: ${missingModules.join(', ')}`, modulesAdvice(node))
-    if (config === null) {
-      if (!filesystems.includes('bpf')) return here.blocks('the kernel has no BPF file system', 'use a kernel with BPF')
+    if (config === null)
       return here.unknown(
         "the kernel's configuration is neither in /proc/config.gz nor in /boot nor in /lib/modules",
         'run "modprobe configs", or copy the file config-$(uname -r) to /boot',
       )
-    }
     const without = (names: readonly string[]) => names.filter((name) => config.options[name] === undefined)
     const missing = without([...essential, ...masquerading].filter(isUsed))
-    if (missing.length > 0)
-      return here.blocks(
-        `the kernel lacks ${options(missing)}, according to ${config.file}`,
-        'use a kernel that was built with these options',
-      )
-    const [lesser, forProxy] = [without(recommended), without(proxy)]
-    if (lesser.length + forProxy.length === 0) return here.fine(`according to ${config.file}`)
-    const cut = forProxy.length === 0 || redirectsByNetfilter(facts) ? [] : proxiedPolicies(facts, [node.name])
-    if (cut.length > 0)
-      return here.harms(
-        proxyLostNames(cut),
-        `the kernel lacks ${options(forProxy)}, so pods lose what these policies allow on layer 7 or by DNS name: ${firstFew(cut)}`,
-        'use a kernel that was built with these options',
-      )
-    const effect = forProxy.length > 0 ? '. Policies on layer 7 and with DNS names will not work' : ''
-    return here[forProxy.length > 0 ? 'warns' : 'notes'](
-      `the kernel lacks ${options([...lesser, ...forProxy])}, which Cilium recommends${effect}`,
-      'use a kernel that was built with these options, or first try Cilium on a similar machine',
-    )
+    const fix = 'use a kernel that was built with these options'
+    if (missing.length > 0) return here.blocks(`the kernel lacks ${options(missing)}, according to ${config.file}`, fix)
+    const forProxy = options(without(proxy))
+    if (forProxy === '') return here.fine(`according to ${config.file}`)
+    const cut = redirectsByNetfilter(facts) ? [] : proxiedPolicies(facts, [node.name])
+    return cut.length === 0
+      ? here.warns(`the kernel lacks ${forProxy}. Policies on layer 7 and with DNS names will not work`, fix)
+      : here.harms(
+          proxyLostNames(cut),
+          `the kernel lacks ${forProxy}, so pods lose what these policies allow on layer 7 or by DNS name: ${firstFew(cut)}`,
+          fix,
+        )
   })
 }
 

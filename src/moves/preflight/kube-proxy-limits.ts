@@ -19,7 +19,6 @@ import {
 import { guardedPorts } from '../../cluster/policies/node-ports.ts'
 import { policiesHoldingBack } from '../../cluster/policies/outside-clients.ts'
 import { balancesInPods } from '../../cluster/values/datapath.ts'
-import { devicesOf } from '../../cluster/values/devices.ts'
 import { isNative, returnsDirectly } from '../../cluster/values/ends.ts'
 import { nodePortsFit } from '../../cluster/values/node-ports.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
@@ -136,25 +135,6 @@ const staleUdpSockets: Limit = ({ nodes }, values) => {
     'use a kernel with CONFIG_INET_DIAG, CONFIG_INET_UDP_DIAG and CONFIG_INET_DIAG_DESTROY, or restart UDP clients when they hang',
   )
 }
-
-const neighbours: Limit = ({ nodes }, values) => {
-  const usesXdp = (valueAt(values, 'loadBalancer.acceleration') ?? 'disabled') !== 'disabled'
-  if (!usesXdp && !isOn(values, 'l2NeighDiscovery.enabled')) return null
-  const several = Object.values(nodes).filter((node) => devicesOf(node, values).length > 1)
-  if (several.length === 0) return null
-  return noLimit.warns(
-    `Cilium has several devices on ${named(several)}. Cilium's neighbour discovery may not notice when these devices change`,
-    "restart a node's Cilium agent after you add or remove an interface there",
-  )
-}
-
-const twoTranslators: Limit = (_facts, values) =>
-  isOn(values, 'bpf.masquerade') || values.enableIPv4Masquerade === false
-    ? null
-    : noLimit.notes(
-        'iptables masquerades packets while Cilium serves NodePorts. If both choose the same source port, a connection is dropped',
-        'if that happens, write bpf.masquerade: true in a values file, and run migrate again',
-      )
 
 /** Where such a client was recorded, `routedLossFinder` blocks. It also says why. */
 const routedClients: Limit = ({ kube, flows }, values) => {
@@ -331,8 +311,6 @@ const limits = [
   ipv6Loopback,
   cephPeers,
   staleUdpSockets,
-  neighbours,
-  twoTranslators,
   routedClients,
   externalIps,
   nodePortsOfOthers,

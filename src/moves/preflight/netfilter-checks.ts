@@ -236,7 +236,7 @@ function rulesFrom(table: Table, first: string): Rule[] {
   return [...names].flatMap((name) => rules.get(name) ?? [])
 }
 
-export const oneBackend = about('iptables-backend', 'only one iptables backend is in use')
+export const oneBackend = about('iptables-backend', 'Kubernetes has its rules in only one backend of iptables')
 
 export function oneIptablesBackend(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map((node) => {
@@ -250,30 +250,16 @@ export function oneIptablesBackend(facts: Facts): Finding[] {
         `Kubernetes has rules in ${used.join(' and ')}. Some of these rules are left over, but still apply`,
         "migrate removes the rules of kube-router and flannel from both backends. To remove kube-proxy's old rules too, reboot the node after the run",
       )
-    if (backend === undefined)
-      return host.commands['iptables-nft-save'] === false && host.commands['iptables-legacy-save'] === false
-        ? here.unknown(
-            'neither the node nor its K3s has iptables-save, so its rules cannot be read',
-            installAdvice(node, ['iptables']),
-          )
-        : here.unsure(
-            'Kubernetes has no rules on this node',
-            `find out why: ${saver('nft')} and ${saver('legacy')} print all rules`,
-          )
-    if (netfilter.defaultBackend !== null && netfilter.defaultBackend !== backend)
-      return here.notes(
-        `K3s uses the ${backend} backend, and the node's own iptables uses ${netfilter.defaultBackend}. So "iptables -S" does not show Kubernetes' rules`,
-        `to see Kubernetes' rules, use ${saver(backend)}. Do not switch the backend during the run`,
-      )
-    const foreign = rulesetNames.filter(
-      (ruleset) => netfilter.rulesets[ruleset] && !used.includes(ruleset) && ruleset.split('-')[1] !== backend,
-    )
-    return foreign.length > 0
-      ? here.warns(
-          `Kubernetes has its rules in ${used.join(' and ')}, and other programs have theirs in ${foreign.join(' and ')}`,
-          'make sure that these other rules are wanted: they apply too',
+    if (backend !== undefined) return here.fine(backend)
+    return host.commands['iptables-nft-save'] === false && host.commands['iptables-legacy-save'] === false
+      ? here.unknown(
+          'neither the node nor its K3s has iptables-save, so its rules cannot be read',
+          installAdvice(node, ['iptables']),
         )
-      : here.fine(backend)
+      : here.unsure(
+          'Kubernetes has no rules on this node',
+          `find out why: ${saver('nft')} and ${saver('legacy')} print all rules`,
+        )
   })
 }
 

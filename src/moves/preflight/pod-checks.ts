@@ -109,44 +109,17 @@ export function podsStartAgain(facts: Facts, due?: readonly string[]): Finding[]
     cronJobs.some((one) => one.namespace === namespace && `Job/${one.name}` === owner?.replace(/-\d+$/, ''))
   const isNew = ({ startedMs }: Pod) =>
     due === undefined && (startedMs === null || (askedMs !== undefined && askedMs - startedMs < shortJobMs))
-  const {
-    others = [],
-    ofJobs = [],
-    justBegun = [],
-  } = Object.groupBy(
-    pods.filter(({ restartPolicy }) => restartPolicy === 'Never'),
-    (pod) => (!pod.owner?.startsWith('Job/') ? 'others' : isScheduled(pod) && isNew(pod) ? 'justBegun' : 'ofJobs'),
+  const ending = pods.filter((pod) => pod.restartPolicy === 'Never' && !(isScheduled(pod) && isNew(pod)))
+  const found = [...Map.groupBy(ending, ({ owner }) => owner?.startsWith('Job/') === true)].map(([areOfJobs, some]) =>
+    startsAgain.harms(
+      namesOf('pod-ends', some.map(areOfJobs ? flowNameOf : namespacedName)),
+      `restartPolicy is Never, so these pods ${areOfJobs ? 'of Jobs will fail, and their Jobs start over or give up' : 'will end as Failed'}: ${firstFew(some.map(namespacedName))}`,
+      areOfJobs
+        ? 'wait until these Jobs are done. The run suspends CronJobs, but not Jobs that run already'
+        : 'wait until these pods have finished. Or create them again after the run',
+    ),
   )
-  const wait = 'wait until these Jobs are done. The run suspends CronJobs, but not Jobs that run already'
-  const found = [
-    ...(others.length === 0
-      ? []
-      : [
-          startsAgain.harms(
-            namesOf('pod-ends', others.map(namespacedName)),
-            `restartPolicy is Never, so these pods will end as Failed: ${firstFew(others.map(namespacedName))}`,
-            'wait until these pods have finished. Or create them again after the run',
-          ),
-        ]),
-    ...(ofJobs.length === 0
-      ? []
-      : [
-          startsAgain.harms(
-            namesOf('pod-ends', ofJobs.map(flowNameOf)),
-            `restartPolicy is Never, so these pods of Jobs will fail, and their Jobs start over or give up: ${firstFew(ofJobs.map(namespacedName))}`,
-            wait,
-          ),
-        ]),
-    ...(justBegun.length === 0
-      ? []
-      : [
-          startsAgain.notes(
-            `these pods of CronJobs have just begun, so the run may have to wait for them: ${firstFew(justBegun.map(namespacedName))}`,
-            `if they take more than a few minutes, ${wait}`,
-          ),
-        ]),
-  ]
-  return orFine(found, startsAgain, 'no affected pod has restartPolicy Never')
+  return orFine(found, startsAgain, 'no pod with restartPolicy Never is expected to run until its restart')
 }
 
 function policiesClosingCache(facts: Facts, { cilium }: Inventory): string[] {

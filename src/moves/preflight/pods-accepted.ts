@@ -105,10 +105,7 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNode
   }
   if (given.length > 0) return harm(given, allow(given))
   if (later.length > 0)
-    return opening(
-      here.warns(`pods on ${node.name} would not reach ${portsText(later)} of their own node`, allow(later)),
-      later,
-    )
+    return opening(here.warns(`pods would not reach ${portsText(later)} of their own node`, allow(later)), later)
   return isLost(anyOther)
     ? here.notes(
         `${others()}. No server is known to listen at such a port now`,

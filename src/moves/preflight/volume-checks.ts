@@ -187,20 +187,14 @@ export function volumesSafe(facts: Facts): Finding[] {
           `${scaleDown}${those[0]?.kind === longhorn ? untilDetached : ''}. migrate can't see whether a volume is in use, so then accept its name`,
         ),
   )
-  const doubtful = [...Map.groupBy(byCause.get(undefined) ?? [], ({ kind }) => kind)].flatMap(([kind, those]) => {
-    const claims = firstFew(claimsOf(those))
-    if (isCeph(kind))
-      return volumesKept.warns(
-        `Ceph: no pod that restarts is named like a monitor or an OSD, and it is not known where these run. If they are pods of this cluster, its volumes can fail while they restart. Volumes: ${claims}`,
-        scaleDown,
-      )
-    return isNfs(kind) || servedElsewhere.has(kind)
-      ? []
-      : volumesKept.unsure(
-          `migrate does not know the storage ${kind === 'other' ? 'of these volumes' : kind}. If pods serve that storage, its volumes can fail while these pods restart: ${claims}`,
-          'find out whether pods serve that storage. If pods serve that storage, scale the workloads that use these volumes to 0 before the move',
-        )
-  })
+  const doubtful = [...Map.groupBy(byCause.get(undefined) ?? [], ({ kind }) => kind)]
+    .filter(([kind]) => !isNfs(kind) && !servedElsewhere.has(kind))
+    .map(([kind, those]) =>
+      volumesKept.unsure(
+        `migrate does not know where the storage ${kind === 'other' ? 'of these volumes' : kind} is served. If pods serve it, its volumes can fail while these pods restart: ${firstFew(claimsOf(those))}`,
+        `find out whether pods serve that storage. If they do, ${scaleDown}`,
+      ),
+    )
   return orFine(
     [...volumesUnread(volumesKept, facts), ...failing, ...doubtful],
     volumesKept,

@@ -45,7 +45,7 @@ test('verify names a disk that is near the limit, and a /run that is filling up'
   const run = (freeMiB: number) => ({ run: { path: '/run', freeBytes: freeMiB * 2 ** 20, totalBytes: 380 * 2 ** 20 } })
   expect(roomLeft(cluster(3, run(300)))).toMatchObject([{ level: 'fine' }])
   expect(roomLeft(cluster(2, run(60)))).toMatchObject([
-    { level: 'warns', detail: '/ on a1 has 2048 MiB free. Below 1485 MiB, the kubelet evicts pods' },
-    { level: 'warns', detail: expect.stringMatching(/^\/run on a1 has 60 MiB of 380 MiB free/) },
+    { level: 'warns', detail: '/ has 2048 MiB free. Below 1485 MiB, the kubelet evicts pods' },
+    { level: 'warns', detail: expect.stringMatching(/^\/run has 60 MiB of 380 MiB free/) },
   ])
 })

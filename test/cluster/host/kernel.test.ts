@@ -7,7 +7,6 @@ const said = {
   'kernel.arch': 'x86_64\n',
   'kernel.config': '/boot/config-6.1.0-31-amd64\nCONFIG_BPF=y\nCONFIG_VXLAN=m\n',
   'kernel.modules': 'xt_socket\n',
-  'kernel.filesystems': 'cgroup2\nbpf\n',
   'kernel.mounts': 'cgroup2 /sys/fs/cgroup\nbpf /sys/fs/bpf\n',
   'kernel.sysctls': 'net.ipv4.conf.all.rp_filter 2\n',
   'kernel.late': { code: 0, text: '/etc/sysctl.d/zz.conf\n' },
@@ -20,7 +19,6 @@ test('all facts are read', () => {
     arch: 'x86_64',
     config: { file: '/boot/config-6.1.0-31-amd64', options: { BPF: 'y', VXLAN: 'm' } },
     missingModules: ['xt_socket'],
-    filesystems: ['cgroup2', 'bpf'],
     mounts: [
       { type: 'cgroup2', path: '/sys/fs/cgroup' },
       { type: 'bpf', path: '/sys/fs/bpf' },

@@ -8,7 +8,7 @@ test('the state of each unit, settings without the comments', () => {
       'upkeep.units': 'apt-daily-upgrade.timer active\nhaproxy.service inactive\nkeepalived.service active\n',
       'upkeep.apt': 'APT::Periodic::Unattended-Upgrade "1";\n',
       'upkeep.networkd': '#ManageForeignRoutes=yes\nManageForeignRoutingPolicyRules=no\n',
-      'upkeep.tuning': { code: 0, text: '/etc/udev/rules.d/90-flannel.rules\n' },
+      'upkeep.offloads': { code: 0, text: '/etc/udev/rules.d/90-flannel.rules\n' },
     }),
     about,
   )
@@ -20,12 +20,12 @@ test('the state of each unit, settings without the comments', () => {
   expect(facts).toMatchObject({
     aptInstalls: true,
     networkd: { ManageForeignRoutingPolicyRules: 'no' },
-    flannelTuning: ['/etc/udev/rules.d/90-flannel.rules'],
+    flannelOffloads: ['/etc/udev/rules.d/90-flannel.rules'],
   })
 })
 
 test('apt may be missing, or install nothing by itself', () => {
-  expect(upkeepFamily.parse(answered({}), about)).toMatchObject({ aptInstalls: null, networkd: {}, flannelTuning: [] })
+  expect(upkeepFamily.parse(answered({}), about)).toMatchObject({ aptInstalls: null, networkd: {} })
   const off = answered({ 'upkeep.apt': 'APT::Periodic::Unattended-Upgrade "0";\n' })
   expect(upkeepFamily.parse(off, about).aptInstalls).toBe(false)
 })

@@ -95,7 +95,7 @@ show) printf '%s\\n' 'ExecStart={ path=/usr/local/bin/k3s ; argv[]=/usr/local/bi
       }
       const families = ['host', 'unit', 'k3s', 'netfilter', 'network', 'cni', 'kernel', 'guards'] as const
       const { host, clockOffsetMs: _offset, ...others } = await collect(node, families, options)
-      return { ...others, os: host.os, disks: host.disks.map(({ path }) => path), resolves: host.resolves }
+      return { ...others, os: host.os, disks: host.disks.map(({ path }) => path) }
     }
     const facts = await read(into('/mnt/bin'))
     expect(facts).toEqual(await read(''))

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { eachIsTold, flag, found, foundInPlace, on, onServers, pod, values } from '../../runbooks/spoiled.ts'
+import { eachIsTold, flag, foundInPlace, on, onServers, values } from '../../runbooks/spoiled.ts'
 import { keepInventory } from '../../support/kept-facts.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
@@ -34,14 +34,6 @@ eachIsTold([
     },
     'warns',
     /first upgrade all nodes/,
-  ],
-  [
-    'a release that may not start without flannel',
-    (facts) => {
-      for (const node of Object.values(facts.nodes)) node.k3s.version = 'v1.29.1+k3s1'
-    },
-    'warns',
-    /k3s#9570/,
   ],
   ['another data directory', on('a1', flag('data-dir', '/srv/k3s')), 'blocks', /data-dir is \/srv\/k3s/],
   [
@@ -117,20 +109,6 @@ eachIsTold([
     /was not tested/,
   ],
   [
-    'two addresses on the uplink',
-    on('s1', (node) => {
-      node.network.links[0]?.addresses.push('192.168.77.45/24')
-    }),
-    'warns',
-    /node-ip is not set/,
-  ],
-  [
-    'a load balancer in front',
-    on('a1', flag('server', 'https://192.168.0.45:6443')),
-    'warns',
-    /a1 reach the API through 192\.168\.0\.45/,
-  ],
-  [
     'keepalived',
     on('s1', (node) => {
       node.upkeep.units['keepalived.service'] = 'active'
@@ -138,29 +116,7 @@ eachIsTold([
     'warns',
     /keepalived\.service runs/,
   ],
-  [
-    'kube-vip',
-    pod({ namespace: 'kube-system', name: 'kube-vip-ds-x', owner: 'DaemonSet/kube-vip-ds', hostNetwork: true }),
-    'warns',
-    /announces addresses/,
-  ],
 ])
-
-test.each([
-  ['nodes join by a /32 of a server', '/32', '192.168.77.222', /^a1 reach the API through 192.168.77.222/],
-  ["nodes join by keepalived's /24", '/24', '192.168.77.222', /^a1 reach the API through 192.168.77.222/],
-  ['only people use it', '/32', '192.168.77.11', /^s1 has the additional address 192.168.77.222/],
-])('a virtual address is named once: %s', (_, prefix, joined, named) => {
-  const told = found((facts) => {
-    on('s1', ({ network }) =>
-      network.links.find(({ name }) => name === 'eth0').addresses.push(`192.168.77.222${prefix}`),
-    )(facts)
-    on('a1', flag('server', `https://${joined}:6443`))(facts)
-  })
-  expect(told.filter(({ title }) => title.includes('virtual address'))).toMatchObject([
-    { level: 'warns', detail: expect.stringMatching(named) },
-  ])
-})
 
 test('kube-proxy with nftables moves in place, with a warning, and not on to a values file', () => {
   const facts = someFacts()

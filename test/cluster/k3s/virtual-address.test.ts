@@ -12,14 +12,8 @@ const details = (findings) => findings.map(({ detail }) => detail)
 const both = expect.stringMatching(/^s1 and s3 have the address 192.168.77.200 at the same time/)
 
 test('an address on two servers is one finding that names both', () => {
-  expect(details(virtualAddresses(heldBy('s1')))).toEqual([expect.stringMatching(/^s1 has the additional address/)])
+  expect(virtualAddresses(heldBy('s1'))).toMatchObject([{ level: 'fine' }])
   expect(details(virtualAddresses(heldBy('s1', 's3')))).toEqual([both])
-})
-
-test('it is found also if the agents join through that address', () => {
-  const facts = heldBy('s1', 's3')
-  facts.nodes.a1.k3s.flags.server = { value: 'https://192.168.77.200:6443', from: '/etc/rancher/k3s/config.yaml' }
-  expect(details(virtualAddresses(facts))).toContainEqual(both)
 })
 
 test.each([

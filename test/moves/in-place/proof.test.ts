@@ -23,9 +23,12 @@ test('endpoints: an unready one blocks', () => {
   ])
 })
 
-test('endpoints: a pod without one only warns, because the switch adopts it', () => {
+test('endpoints: a pod without one is counted, because the switch adopts it', () => {
   expect(endpointsReady(withS1({ bridged: ['lxc0123456789ab'] }))[0].level).toBe('fine')
-  expect(endpointsReady(withS1({ bridged: ['lxc0123456789ab', 'veth01234567'] }))[0].level).toBe('warns')
+  expect(endpointsReady(withS1({ bridged: ['lxc0123456789ab', 'veth01234567'] }))[0]).toMatchObject({
+    level: 'fine',
+    detail: expect.stringContaining('adopts 1 more'),
+  })
 })
 
 test.each([

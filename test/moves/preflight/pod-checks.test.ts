@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { budgetsAllow, dnsCaches, podsEndSoon } from '../../../src/moves/preflight/pod-checks.ts'
+import { budgetsAllow, dnsCaches, podsEndSoon, podsStartAgain } from '../../../src/moves/preflight/pod-checks.ts'
 import { both, cilium, eachIsTold, found, obstacles, on, pod, policy } from '../../runbooks/spoiled.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
@@ -25,7 +25,6 @@ eachIsTold([
     /their Jobs start over or give up: shop\/report-x/,
   ],
   ["a CronJob's pod that has run for long", scheduled(600_000), 'blocks', /start over or give up: shop\/report-29/],
-  ["a CronJob's pod that has just begun", scheduled(5_000), 'warns', /have just begun.*: shop\/report-29/],
   [
     'facts of an older version, without restartPolicy',
     (facts) => {
@@ -78,7 +77,7 @@ eachIsTold([
     'storage that nobody knows',
     obstacles({ volumes: [{ name: 'pv', claim: 'shop/data', kind: 'linstor.csi.linbit.com', accessModes: [] }] }),
     'unknown',
-    /does not know the storage linstor/,
+    /does not know where the storage linstor/,
   ],
   [
     'NFS without kube-proxy',
@@ -160,4 +159,10 @@ test.each([
   facts.obstacles.disruptionBudgets = [{ namespace: 'shop', name: 'db', allowed: 1, healthy: 3, wanted: 2, selector }]
   expect(budgetsAllow(facts).flatMap(({ accept = [] }) => accept)).toEqual(names)
   expect(budgetsAllow(facts, [['s1', 's2']])).toMatchObject([{ accept: ['budget-ignored:shop/db'] }])
+})
+
+test("a CronJob's pod that has just begun is expected to end before its restart", () => {
+  const facts = someFacts()
+  scheduled(5_000)(facts)
+  expect(podsStartAgain(facts)).toMatchObject([{ level: 'fine' }])
 })

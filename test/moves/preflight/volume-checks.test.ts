@@ -34,7 +34,7 @@ test.each([
   ['nfs', 'files.shop.example', {}, 'fine'],
   ['nfs', undefined, { ip: null }, 'fine'],
   ['my.rbd.csi.ceph.com', undefined, { name: 'ceph-osd-0' }, 'volume-fails:shop/data'],
-  ['my.rbd.csi.ceph.com', undefined, {}, 'warns'],
+  ['my.rbd.csi.ceph.com', undefined, {}, 'unknown'],
 ])('when pods restart: %s at %s, %j', (kind, server, pod, expected) => {
   expect(said(volumesSafe(cluster(kind, server, pod)))).toEqual([expected])
 })

@@ -6,7 +6,7 @@ const commands =
 const services = 'ufw firewalld nftables docker systemd-networkd NetworkManager'
 const lines = (list: readonly string[]) => list.map((line) => `${line}\n`).join('')
 
-export const hostSections: SectionsOf = (state, node, nodeNames) => {
+export const hostSections: SectionsOf = (_state, node) => {
   const freeKib = node.diskFull ? 0 : 40 * 1024 ** 2
   return [
     ['host.hostname', `${node.name}\n`],
@@ -19,7 +19,6 @@ export const hostSections: SectionsOf = (state, node, nodeNames) => {
     ['host.default', 'default via 192.168.77.1 dev eth0\n'],
     ['host.commands', lines(commands.split(' ').map((command) => `${command} yes`))],
     ['host.services', lines(services.split(' ').map((service) => `${service} inactive`))],
-    ['host.resolves', lines(nodeNames.map((name) => `${name} ${state.nodes[name]?.address ?? ''}`))],
   ]
 }
 
@@ -32,7 +31,6 @@ export const kernelSections: SectionsOf = () => [
   ['kernel.arch', 'x86_64\n'],
   ['kernel.config', lines(['/boot/config', ...options.split(' ').map((option) => `CONFIG_${option}=y`)])],
   ['kernel.modules', ''],
-  ['kernel.filesystems', 'bpf\ncgroup2\n'],
   ['kernel.mounts', 'bpf /sys/fs/bpf\ncgroup2 /sys/fs/cgroup\n'],
   ['kernel.sysctls', 'net.ipv4.conf.all.rp_filter 0\nnet.ipv4.ip_forward 1\n'],
   ['kernel.late', { code: 1 }],
@@ -67,7 +65,6 @@ const idleUnits = [
 export const upkeepSections: SectionsOf = () => [
   ['upkeep.units', lines(idleUnits.map((unit) => `${unit} inactive`))],
   ['upkeep.networkd', { code: 1 }],
-  ['upkeep.tuning', { code: 1 }],
   ['upkeep.offloads', ''],
   ['upkeep.killing', ''],
   ['upkeep.resolvers', '192.0.2.53\n'],
