@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { editorOf } from '../../traffic/judge/edits.ts'
 import { pairPath } from '../../traffic/judge/paths.ts'
@@ -81,7 +80,7 @@ export function comparePairs(before: Evidence, after: Evidence): PairCompared[] 
     const [one, other] = [was.get(id), is.get(id)]
     const named = one ?? other
     if (!named) return []
-    const pair = comparePair(named, one, other, one && other ? obstacle(one, other, before, after) : null)
+    const pair = comparePair(named, one, other)
     if (!pair.before || !pair.after || pair.after.bad.share <= pair.before.bad.share) return [pair]
     const [should, outcome] =
       pair.allowed === false ? (['stay closed', 'ok'] as const) : (['answer', 'timeout'] as const)
@@ -123,48 +122,16 @@ export function asRecords(pairs: readonly PairCompared[]): Record<'before' | 'no
   }
 }
 
-/** Why a pair's two series cannot be compared. null: they can. */
-function obstacle(one: Series, other: Series, before: Evidence, after: Evidence): string | null {
-  const verdictOf = ({ allowed }: Series) => (allowed === null ? 'unknown' : allowed ? 'allowed' : 'forbidden')
-  // If only the verdict changed, Cilium reads the same policies differently: docs/policies.md#differences
-  // Such a pair is compared, to report the difference.
-  if (one.allowed !== other.allowed && !isDeepStrictEqual(policiesAt(one, before), policiesAt(other, after)))
-    return `policies changed between the two measurements: ${verdictOf(one)} before, ${verdictOf(other)} now`
-  if (!one.attempts.some(isMeasured)) return 'could not be tried before'
-  return other.attempts.some(isMeasured) ? null : 'could not be tried now'
-}
-
-/** The policies in the namespaces of both ends. */
-function policiesAt({ from, to }: Series, { facts }: Evidence) {
-  const namespaces = [from, to.replace(/^\w+:/, '')].map((end) => end.split('/')[0])
-  return facts.kube.policies
-    .filter(({ namespace }) => namespaces.includes(namespace))
-    .toSorted((a, b) => `${a.namespace}/${a.name}`.localeCompare(`${b.namespace}/${b.name}`))
-}
-
-function comparePair(
-  { id, from, to, port, ipv6, sort, allowed }: Series,
-  one: Series | undefined,
-  other: Series | undefined,
-  why: string | null,
-): PairCompared {
-  const named = { id, from, to, port, ...(ipv6 && { ipv6 }), sort, allowed }
-  if (!one || !other) {
-    const note = one ? 'not tried now: its source or its destination no longer exists' : 'not tried before'
-    const sides = { before: one ? sideAlone(one) : null, after: other ? sideAlone(other) : null }
-    return { ...named, ...notComparable, ...sides, note }
-  }
-  const [was, is] = [one, other].map(({ attempts }) => attempts.filter(isMeasured))
-  const bad = (attempts: readonly SeriesAttempt[] = []) => attempts.map(isBad(allowed))
-  const { before, after, p } = compareShares(bad(was), bad(is))
-  const sides = { before: sideOf(was ?? [], before, allowed), after: sideOf(is ?? [], after, allowed) }
-  if (why !== null) return { ...named, ...notComparable, ...sides, note: why }
-  return { ...named, ...sides, verdict: 'same', p, correctedP: null, note: '' }
-}
-
-function sideAlone(series: Series): PairSide {
-  const attempts = series.attempts.filter(isMeasured)
-  return sideOf(attempts, compareShares(attempts.map(isBad(series.allowed)), []).before, series.allowed)
+function comparePair({ id, from, to, port, ipv6, sort, allowed }: Series, one?: Series, other?: Series): PairCompared {
+  const [was = [], is = []] = [one, other].map((series) => series?.attempts.filter(isMeasured))
+  const { before, after, p } = compareShares(was.map(isBad(allowed)), is.map(isBad(allowed)))
+  const sides = { before: one ? sideOf(was, before, allowed) : null, after: other ? sideOf(is, after, allowed) : null }
+  const pair = { id, from, to, port, ...(ipv6 && { ipv6 }), sort, allowed, ...sides }
+  if (was.length > 0 && is.length > 0) return { ...pair, verdict: 'same', p, correctedP: null, note: '' }
+  if (!other)
+    return { ...pair, ...notComparable, note: 'not tried now: its source or its destination no longer exists' }
+  const note = one ? `could not be tried ${was.length === 0 ? 'before' : 'now'}` : 'not tried before'
+  return { ...pair, ...notComparable, note }
 }
 
 function sideOf(attempts: readonly SeriesAttempt[], bad: Proportion, allowed: boolean | null): PairSide {

@@ -88,14 +88,15 @@ test('a pair that was tried in one period only cannot be compared', () => {
 })
 
 test('a pair is not comparable after policies were changed, but is if Cilium reads the same policies differently', () => {
-  const before = someEvidence([someSeries(id, ok, true)])
-  const after = someEvidence([someSeries(id, silent, false)])
+  const closed = closedShop()
+  const facts = { ...closed, kube: { ...closed.kube, policies: [] } }
+  const before = someEvidence([someSeries(id, ok, true)], { facts })
+  const after = someEvidence([someSeries(id, silent, false)], { facts })
   expect(compareAll(before, after)[0]?.verdict).toBe('worse')
-  const policies = [{ namespace: 'shop', name: 'closed', spec: policySpecSchema.parse({ podSelector: {} }) }]
-  const changed = { ...after, facts: { ...after.facts, kube: { ...after.facts.kube, policies } } }
+  const changed = { ...after, facts: closed }
   expect(compareAll(before, changed)[0]).toMatchObject({
     verdict: 'not-comparable',
-    note: expect.stringMatching(/allowed before, forbidden now/),
+    note: expect.stringMatching(/^After a change that you made, .*shop\/closed/),
   })
 })
 
