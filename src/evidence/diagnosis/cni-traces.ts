@@ -1,5 +1,5 @@
 import { switchesFlannelOff } from '../../cluster/flannel/flags.ts'
-import { type RulesetName, rulesetNames } from '../../cluster/netfilter/facts.ts'
+import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
 import { parse, rulesOf, tablesOf, targetOf } from '../../cluster/netfilter/ruleset.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
@@ -37,7 +37,7 @@ export const isIn = (address: string, cidrs: readonly string[]): boolean =>
   cidrs.some((cidr) => isInCidr(address, cidr))
 
 /** Counts the rules of one program in each rule set: in its chains, jumps to them, and its rules in other chains. */
-export function ownedRules(node: NodeFacts, finder: RuleFinder): { ruleset: RulesetName; rules: number }[] {
+export function ownedRules(node: NodeFacts, finder: RuleFinder) {
   return rulesetNames.flatMap((ruleset) => {
     const text = node.netfilter.rulesets[ruleset]
     if (!text) return []
@@ -53,7 +53,7 @@ export function ownedRules(node: NodeFacts, finder: RuleFinder): { ruleset: Rule
         ).length
       })
       .reduce((sum, count) => sum + count, 0)
-    return rules === 0 ? [] : [{ ruleset, rules }]
+    return rules === 0 ? [] : [{ ruleset, rules, chains: claims.flatMap((claim) => claim.chains) }]
   })
 }
 

@@ -1,3 +1,4 @@
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { Evidence } from '../baseline/evidence.ts'
 import { joined, lengthMs, touches } from '../statistics/spans.ts'
 import type { Failure } from './watched-pairs.ts'
@@ -65,19 +66,11 @@ interface CronJobShare {
 /** The CronJobs whose pods were created and deleted, the busiest first. */
 export function cronJobShares({ churn, facts }: Evidence): CronJobShare[] {
   const pods = churn.filter(({ kind, verb }) => kind === 'Pod' && verb !== 'modified')
-  const counts = new Map<string, number>()
-  for (const { namespace, owner } of pods) {
-    if (!owner?.startsWith('CronJob/')) continue
-    const name = `${namespace}/${owner.slice('CronJob/'.length)}`
-    counts.set(name, (counts.get(name) ?? 0) + 1)
-  }
-  const schedules = new Map(facts.kube.cronJobs.map((job) => [`${job.namespace}/${job.name}`, job.schedule]))
-  return [...counts]
-    .map(([name, changes]) => ({
-      name,
-      schedule: schedules.get(name) ?? null,
-      changes,
-      share: changes / pods.length,
-    }))
+  const ofCronJobs = pods.filter(({ owner }) => owner?.startsWith('CronJob/'))
+  return [...Map.groupBy(ofCronJobs, ({ namespace, owner }) => `${namespace}/${owner?.slice('CronJob/'.length)}`)]
+    .map(([name, { length: changes }]) => {
+      const schedule = facts.kube.cronJobs.find((job) => namespacedName(job) === name)?.schedule ?? null
+      return { name, schedule, changes, share: changes / pods.length }
+    })
     .toSorted((a, b) => b.changes - a.changes || (a.name < b.name ? -1 : 1))
 }

@@ -23,7 +23,7 @@ interface Signal {
 }
 
 type SignalName = keyof typeof claims
-export type Signals = Record<SignalName, Signal> & { malformed: Signal }
+export type Signals = Record<SignalName, Signal>
 
 const claims = {
   syncTime: 'kube-proxy needs more than 5 s to write its rules (p99)',
@@ -34,6 +34,7 @@ const claims = {
   rules: 'there are more than 10,000 iptables rules',
   cniRestarts: 'a pod of the CNI was restarted',
   sandboxes: 'pods wait for a sandbox for more than 5 min',
+  malformed: 'rules have lost their match condition, such as a bare DROP in KUBE-FIREWALL',
 }
 
 const unread = (shown: string): Signal => ({ value: null, warns: undefined, shown })
@@ -113,7 +114,7 @@ export function worst(nodes: readonly NodeConflict[], name: keyof Signals): Node
   return nodes.toSorted((a, b) => rank(b) - rank(a))[0]
 }
 
-/** One point for each of the eight signals, from the node where it is worst. */
+/** One point for each signal, from the node where it is worst. */
 export const signalPoints = (nodes: readonly NodeConflict[]): Point[] =>
   (Object.keys(claims) as SignalName[]).map((name) => {
     const at = worst(nodes, name)

@@ -8,7 +8,16 @@ import {
   failedOf,
   troubleSchema,
 } from '../baseline/observed/schema.ts'
-import { type Cause, confidences, type Diagnosis, diagnosisSchema, moveEffects, type Rule } from './diagnosis.ts'
+import { sum } from '../statistics/blocks.ts'
+import {
+  type Cause,
+  confidences,
+  type Diagnosis,
+  diagnosisSchema,
+  type Found,
+  moveEffects,
+  type Rule,
+} from './diagnosis.ts'
 import { flannelLeftovers } from './flannel-leftovers.ts'
 import { freshPods } from './fresh-pods.ts'
 import { frozenRules } from './frozen-rules.ts'
@@ -75,18 +84,15 @@ export const diagnosesSchema = z.object({
 })
 export type Diagnoses = z.infer<typeof diagnosesSchema>
 
-function diagnosisOf(cause: Cause, explained: readonly Connection[], evidence: Evidence): Diagnosis {
-  const { id, title, what, disproof, source } = cause
+function diagnosisOf(cause: Cause, explained: readonly Connection[], evidence: Evidence): Found {
+  const { title, what, disproof, source } = cause
   return {
-    rule: id,
     title,
     what,
     where: [...new Set(explained.map(connectionName))],
     sinceMs: null,
     confidence: explained.some(cause.isCertain) ? 'certain' : 'likely',
-    figures: [
-      { what: 'failed attempts', value: explained.reduce((sum, one) => sum + failedOf(one), 0), unit: 'count' },
-    ],
+    figures: [{ what: 'failed attempts', value: sum(explained.map(failedOf)), unit: 'count' }],
     points: [],
     disproof,
     advice: cause.advice(explained, evidence),
@@ -116,7 +122,7 @@ export function diagnose(evidence: Evidence): Diagnoses {
     ...causes
       .filter(({ id }) => explainedBy(id).length > 0)
       .map((rule) => ({ rule, diagnosis: diagnosisOf(rule, explainedBy(rule.id), evidence) })),
-  ].map(({ rule, diagnosis }) => ({ ...diagnosis, move: isOnCilium ? null : rule.move }))
+  ].map(({ rule, diagnosis }) => ({ rule: rule.id, ...diagnosis, move: isOnCilium ? null : rule.move }))
   const rank = ({ rule, confidence }: Diagnosis) =>
     confidences.indexOf(confidence) + (explainedBy(rule).length > 0 ? 0 : confidences.length)
   const triedBy = (isOwn: boolean) =>

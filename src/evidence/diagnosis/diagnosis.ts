@@ -68,6 +68,9 @@ export const diagnosisSchema = z.object({
 })
 export type Diagnosis = z.infer<typeof diagnosisSchema>
 
+/** As its rule gives it. */
+export type Found = Omit<Diagnosis, 'rule'>
+
 /** What a move to Cilium does to a cause. */
 export const moveEffects = ['ends-it', 'keeps-it', 'unknown'] as const
 type MoveEffect = (typeof moveEffects)[number]
@@ -79,7 +82,7 @@ export interface Rule {
   move: MoveEffect
   judge(evidence: Evidence): Judgement
   /** Whether what it has found accounts for a failing connection. Absent: that can't be told. */
-  explains?(failing: Connection, found: Diagnosis, evidence: Evidence): boolean
+  explains?(failing: Connection, found: Found, evidence: Evidence): boolean
 }
 
 /** A cause that shows in a failing connection alone. Pure. */
@@ -93,12 +96,12 @@ export interface Cause extends Pick<Diagnosis, 'title' | 'what' | 'disproof' | '
 }
 
 /** For a rule that names nodes: a node that it names did not pass the packets on. */
-export const isStoppedThere = ({ trace }: Connection, { where }: Diagnosis): boolean =>
+export const isStoppedThere = ({ trace }: Connection, { where }: Found): boolean =>
   trace?.place === 'node' && where.some((one) => one.split(':')[0] === `node ${trace.node}`)
 
 interface Judgement {
   /** null: the evidence does not show this cause. */
-  diagnosis: Diagnosis | null
+  diagnosis: Found | null
   /** What was missing to judge this cause. */
   notMeasured: readonly string[]
 }
@@ -106,8 +109,14 @@ interface Judgement {
 /** The evidence does not show the cause, and nothing was missing to judge it. */
 export const notFound: Judgement = { diagnosis: null, notMeasured: [] }
 
-/** The evidence shows the cause, and nothing was missing to judge it. */
-export const diagnosed = (diagnosis: Diagnosis): Judgement => ({ diagnosis, notMeasured: [] })
+/** The evidence shows the cause. By default it is older than the evidence, and as sure as its points, which were read directly. */
+export const diagnosed = (
+  found: Omit<Found, 'sinceMs' | 'confidence'> & Partial<Found>,
+  notMeasured: readonly string[] = [],
+): Judgement => ({
+  diagnosis: { sinceMs: null, confidence: confidenceOf(found.points, true) ?? 'possible', ...found },
+  notMeasured,
+})
 
 /** A point from a measured yes or no. undefined: it could not be measured. */
 export const point = (claim: string, holds: boolean | undefined, figure: string): Point => ({

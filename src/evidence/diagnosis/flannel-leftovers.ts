@@ -2,7 +2,7 @@ import { isFlannelTunnel } from '../../cluster/flannel/names.ts'
 import { flannelRules } from '../../cluster/flannel/rules.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { clusterCidrs, flannelIsOff, nodesWithRules, rulesByNode, sumOf } from './cni-traces.ts'
-import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
+import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 const hasLinkUp = ({ network }: NodeFacts) => network.links.some(({ name, up }) => isFlannelTunnel(name) && up)
 
@@ -13,17 +13,10 @@ export const flannelLeftovers: Rule = {
     if (!flannelIsOff(facts)) return notFound
     const found = nodesWithRules(facts, flannelRules(clusterCidrs(facts).join(',')))
     if (found.length === 0) return notFound
-    const points = [
-      point('flannel is off on every server', true, 'flannel-backend: none'),
-      point("flannel's iptables rules are still there", true, rulesByNode(found)),
-    ]
     return diagnosed({
-      rule: 'flannel-leftovers',
       title: "flannel is off, but its rules still rewrite pods' addresses",
       what: "Rules in the chain FLANNEL-POSTRTG replace a pod's address by its node's when it connects to a pod on another node. NetworkPolicies that allow the pod then do not match, and the connection is dropped without an error.",
       where: found.map(({ node }) => `node ${node.name}`),
-      sinceMs: null,
-      confidence: confidenceOf(points, true) ?? 'possible',
       figures: [
         { what: 'rules of flannel', value: sumOf(found), unit: 'rules' },
         {
@@ -32,7 +25,10 @@ export const flannelLeftovers: Rule = {
           unit: 'count',
         },
       ],
-      points,
+      points: [
+        point('flannel is off on every server', true, 'flannel-backend: none'),
+        point("flannel's iptables rules are still there", true, rulesByNode(found)),
+      ],
       disproof: "pods on other nodes see the sending pod's own address",
       advice: [
         {

@@ -14,7 +14,7 @@ export function isRefusedByKubeRouter({ client, server, failed, trace }: Connect
 }
 
 export const moveToCilium: Advice = {
-  text: 'Move to Cilium, which applies the policies to a pod before the pod starts. Check first whether the cluster is ready:',
+  text: 'Move to Cilium, which applies the policies to a pod before it starts, and without iptables. Check first whether the cluster is ready:',
   command: 'migrate preflight',
 }
 

@@ -1,6 +1,6 @@
 import { kubeRouterRules } from '../../cluster/netfilter/kube-router.ts'
 import { nodesWithRules, policyControllerIsOff, rulesByNode, sumOf } from './cni-traces.ts'
-import { confidenceOf, diagnosed, isStoppedThere, notFound, point, type Rule } from './diagnosis.ts'
+import { diagnosed, isStoppedThere, notFound, point, type Rule } from './diagnosis.ts'
 
 export const frozenRules: Rule = {
   id: 'frozen-rules',
@@ -17,27 +17,23 @@ export const frozenRules: Rule = {
       ({ node, problem }) => problem === null && found.some((one) => one.node.name === node),
     )
     const allSampled = sampled.length === found.length
-    const points = [
-      point('the policy controller is off on every server', true, 'disable-network-policy: true'),
-      point("kube-router's iptables rules are still there", true, rulesByNode(found)),
-      point(
-        'nothing updates these rules',
-        allSampled ? true : undefined,
-        allSampled ? 'no change while watched' : 'not all of these nodes were watched',
-      ),
-    ]
     return diagnosed({
-      rule: 'frozen-rules',
       title: 'the policy controller is off, but its old rules still refuse connections',
       what: "K3s removes nothing when its policy controller is switched off. kube-router's rules stay as they were. The stale rules refuse new pods that they do not know. A new pod that gets a deleted pod's address also gets that pod's rules.",
       where: found.map(({ node }) => `node ${node.name}`),
-      sinceMs: null,
-      confidence: confidenceOf(points, true) ?? 'possible',
       figures: [
         { what: 'rules of kube-router', value: sumOf(found), unit: 'rules' },
         { what: 'nodes that have them', value: found.length, unit: 'count' },
       ],
-      points,
+      points: [
+        point('the policy controller is off on every server', true, 'disable-network-policy: true'),
+        point("kube-router's iptables rules are still there", true, rulesByNode(found)),
+        point(
+          'nothing updates these rules',
+          allSampled ? true : undefined,
+          allSampled ? 'no change while watched' : 'not all of these nodes were watched',
+        ),
+      ],
       disproof: 'the names of the KUBE-POD-FW chains change after a pod is created on the node',
       advice: [
         {

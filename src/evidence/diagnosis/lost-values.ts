@@ -11,12 +11,9 @@ export const valuesLost: Rule = {
     const paths = Object.keys(lost) as NeededPath[]
     if (paths.length === 0) return notFound
     return diagnosed({
-      rule: 'lost-values',
       title: 'Cilium has lost values that this cluster needs',
       what: `${lostText(lost)}.`,
       where: ['release kube-system/cilium'],
-      sinceMs: null,
-      confidence: 'certain',
       figures: [{ what: 'values that Cilium lacks', value: paths.length, unit: 'count' }],
       points: paths.map((path) => point(`Cilium lacks ${path}`, true, needs[path].why)),
       disproof: '`helm get values cilium -n kube-system` shows these values',

@@ -22,11 +22,9 @@ export const nodesCutOff: Rule = {
       }
     const isNow = found.level === 'blocks'
     return diagnosed({
-      rule: 'nodes-cut-off',
       title: 'Cilium drops packets from pods to the nodes',
       what: `${found.detail}.`,
       where: services.map((name) => `Service ${name}`),
-      sinceMs: null,
       confidence: isNow ? 'likely' : 'possible',
       figures: [{ what: "LoadBalancer Services at a node's address", value: services.length, unit: 'count' }],
       points: [

@@ -1,21 +1,7 @@
-import { shellFile } from '../../base/shell-file.ts'
-import { manifestOf } from '../../cluster/policies/manifests.ts'
-import type { Facts } from '../../model/facts/facts.ts'
-import { destinationText, socketText } from '../../traffic/probes/pairs.ts'
-import { isWary } from '../../traffic/probes/spared.ts'
+import { destinationText } from '../../traffic/probes/pairs.ts'
 import type { Evidence, PodNetwork } from '../baseline/evidence.ts'
 import { workloadOfPod } from '../baseline/observed/failures.ts'
-import {
-  type Advice,
-  confidenceOf,
-  type Detail,
-  type Diagnosis,
-  type Figure,
-  notFound,
-  type Point,
-  point,
-  type Rule,
-} from './diagnosis.ts'
+import { type Advice, type Detail, type Found, notFound, type Point, point, type Rule } from './diagnosis.ts'
 import { policiesSelecting } from './policy-tests.ts'
 import { rejectCounters } from './reject-counters.ts'
 import {
@@ -33,8 +19,6 @@ import {
 } from './watched-pairs.ts'
 
 const fewestFailures = 3
-/** From this share on, new connections may be dropped because the table is full. */
-const conntrackFull = 0.75
 
 /** A pod whose connections fail, and what to compare it with. */
 interface Suspect {
@@ -110,36 +94,6 @@ function policyPoint({ pod, own }: Suspect, evidence: Evidence): Point {
   )
 }
 
-function netfilterPoint({ network }: Suspect): Point {
-  const claim = 'the pod has no netfilter rules of its own'
-  if (network === undefined) return point(claim, undefined, "the pod's network namespace was not read")
-  const { netfilterTables } = network
-  return point(claim, netfilterTables.length === 0, netfilterTables.length === 0 ? 'none' : netfilterTables.join(', '))
-}
-
-function conntrackPoint({ node }: Suspect, { signals }: Evidence): Point {
-  const conntrack = signals[node]?.conntrack ?? null
-  const claim = "the node's conntrack table has room"
-  if (conntrack === null) return point(claim, undefined, 'not read')
-  return point(claim, conntrack.count < conntrackFull * conntrack.max, `${conntrack.count} of ${conntrack.max}`)
-}
-
-function routePoint({ network }: Suspect): Point {
-  const claim = 'the kernel always finds a route'
-  const asked = network?.routes.reduce((sum, route) => sum + route.asked, 0) ?? 0
-  if (network === undefined || asked === 0) return point(claim, undefined, 'no route was looked up')
-  const unicast = network.routes.reduce((sum, route) => sum + route.unicast, 0)
-  return point(claim, unicast === asked, `${unicast} of ${asked} look-ups`)
-}
-
-function neighbourPoint({ network }: Suspect): Point {
-  const claim = 'neighbours answer (ARP)'
-  if (network === undefined) return point(claim, undefined, "the pod's network namespace was not read")
-  const failed = network.neighbours.filter(({ state }) => /FAILED|INCOMPLETE/.test(state))
-  const states = [...new Set(network.neighbours.map(({ state }) => state))]
-  return point(claim, failed.length === 0, states.length === 0 ? 'none needed' : states.join(', '))
-}
-
 function differences({ network, pod }: Suspect, { podNetworks }: Evidence): Detail[] {
   if (network === undefined) return []
   const shown = [network, ...podNetworks.filter((one) => one.node === network.node && one !== network).slice(0, 2)]
@@ -156,76 +110,43 @@ function differences({ network, pod }: Suspect, { podNetworks }: Evidence): Deta
         row('multicast groups', (one) => list(one.multicastGroups)),
         row('policy routing rules', (one) => list(one.foreignRules)),
         row('netfilter tables', (one) => list(one.netfilterTables)),
+        row('routes found', ({ routes }) => list(routes.map(({ unicast, asked }) => `${unicast}/${asked}`))),
+        row('neighbours (ARP)', ({ neighbours }) => list([...new Set(neighbours.map(({ state }) => state))])),
       ],
     },
   ]
 }
 
-const tryTargets = shellFile(import.meta.url, './try-targets.sh')
-
-const testPod = 'migrate-netdebug'
-
-/** `diagnose` changes nothing on a node, so it does not create this namespace itself. */
-const freshNotMeasured = ({ node }: Suspect): string =>
-  `whether a fresh network namespace on ${node} reaches the same targets, because diagnose changes no node. To test that, use the pod ${testPod} from the advice`
-
-function adviceFor({ pod, node, own }: Suspect, facts: Facts): Advice[] {
-  const [namespace = 'default'] = pod.split('/')
-  // The pod opens whole connections, for an hour.
-  const targets = own
-    .filter((one) => isIntermittent(one) && !isWary(facts, one.series))
-    .map(({ series: { address, port } }) => socketText(address, port))
-  const freshPod: Advice = {
-    text: `Test it from a fresh pod on ${node}: apply this manifest. The pod connects to what ${pod} cannot reach, and logs each failure. If the test pod logs nothing while ${pod} fails, the cause is inside ${pod}. If the test pod fails too, the cause is the node or the targets. Undo: kubectl -n ${namespace} delete pod ${testPod}`,
-    command: `kubectl -n ${namespace} logs -f ${testPod}`,
-    manifest: manifestOf({
-      apiVersion: 'v1',
-      kind: 'Pod',
-      metadata: { name: testPod, namespace },
-      spec: {
-        nodeName: node,
-        restartPolicy: 'Never',
-        activeDeadlineSeconds: 3600,
-        containers: [
-          {
-            name: 'netdebug',
-            image: 'busybox:1.37',
-            command: ['sh', '-c', tryTargets, 'try-targets', ...new Set(targets)],
-          },
-        ],
-      },
-    }),
-  }
+function adviceFor(pod: string): Advice[] {
+  const [namespace, name] = pod.split('/')
   return [
-    ...(targets.length === 0 ? [] : [freshPod]),
     {
-      text: `Restart ${pod}, and watch it again. If the restarted pod (not the test pod) works at first and then fails more and more, its own process is the cause. Switch off the process's multicast discovery (mDNS, SSDP) and its helper programs, one at a time.`,
+      text: "Find the container that changes the pod's network. It has the capability NET_ADMIN, as a VPN's client does.",
+      command: `kubectl -n ${namespace} exec ${name} -- sh -c 'ip link; ip rule; ip route show table all'`,
+    },
+    {
+      text: `If there is none, restart ${pod}, which gives it a fresh network namespace. If it works at first and then fails more and more, switch off its multicast discovery (mDNS, SSDP) and its helper programs, one at a time.`,
     },
     {
       text: 'As a workaround, take the pod out of its network namespace: hostNetwork: true with dnsPolicy: ClusterFirstWithHostNet.',
       warning:
         "the pod's ports then open on the node, and no NetworkPolicy selects the pod, under kube-router or Cilium",
     },
-    { text: 'Do not expect Cilium to fix this: the same process will run in the new network namespace.' },
   ]
 }
 
-const counted = (what: string, list: readonly string[] | undefined): Figure[] =>
-  list === undefined ? [] : [{ what, value: list.length, unit: 'count' }]
+type Signs = Pick<Found, 'what' | 'confidence' | 'points'>
 
-type Signs = Pick<Diagnosis, 'what' | 'confidence' | 'points' | 'advice'>
-
-/** Where the node has not seen what became of the packets, the other causes are ruled out one by one. */
-function byExclusion(suspect: Suspect, evidence: Evidence): Signs | null {
-  const { own, others, fromNode, sameTargets } = suspect
+/** Where the node has not seen what became of the packets, its other pods are the control. */
+function byControl(suspect: Suspect, evidence: Evidence): Signs | null {
+  const { pod, node, own, others, fromNode, sameTargets } = suspect
   const failing = own.filter(mayBeOfPod)
   const targets = new Set(failing.map(targetOf))
   const policy = policyPoint(suspect, evidence)
-  const othersFailLess = failLess(others, failing)
   // If only one target fails, or few of many, the target is the cause and not the pod.
   const isPodAtFault = targets.size > 1 && failing.length * 3 >= own.length * 2
-  if (othersFailLess !== true || policy.holds === 'false' || !isPodAtFault) return null
-  const points: Point[] = [
+  if (!failLess(others, failing) || policy.holds === 'false' || !isPodAtFault) return null
+  const points = [
     point(
       'connections from this pod fail, to more than one target',
       true,
@@ -233,58 +154,43 @@ function byExclusion(suspect: Suspect, evidence: Evidence): Signs | null {
     ),
     point(
       sameTargets ? 'another pod on the node reaches the same targets' : 'other pods on the node reach their targets',
-      othersFailLess,
+      true,
       `${shareText(tally(others))} failed`,
     ),
     point('the node itself reaches its targets', failLess(fromNode, failing), `${shareText(tally(fromNode))} failed`),
     policy,
-    netfilterPoint(suspect),
-    conntrackPoint(suspect, evidence),
-    routePoint(suspect),
-    neighbourPoint(suspect),
   ]
-  const byPoints = confidenceOf(points, suspect.network !== undefined)
-  if (byPoints === null) return null
-  // As long as policies are not ruled out, it may be a reject gap: that looks the same.
-  const confidence = policy.holds === 'unknown' ? 'possible' : byPoints
-  const what = `Connections from ${suspect.pod} fail at times, while other pods on ${suspect.node} connect. The points below check the other causes one by one: policies, rules, conntrack, routes and ARP. If all other causes are ruled out, a process in the pod disturbs the pod's own network namespace, and with it every process there.`
-  return { what, confidence, points, advice: adviceFor(suspect, evidence.facts) }
-}
-
-function byTrace({ pod, node, own }: Suspect): Signs {
-  const [namespace, name] = pod.split('/')
   return {
-    what: `The packets of ${pod} never reach ${node}, so neither a policy nor the CNI stops them. A route, a routing rule or a firewall rule inside the pod does, or its interface is down.`,
-    confidence: 'certain',
-    points: [point('the packets do not leave the pod', true, `${shareText(tally(own.filter(staysInside)))} failed`)],
-    advice: [
-      {
-        text: "Find the container that changes the pod's network. It has the capability NET_ADMIN, as a VPN's client does. A new pod gets a fresh network namespace.",
-        command: `kubectl -n ${namespace} exec ${name} -- sh -c 'ip link; ip rule; ip route show table all'`,
-      },
-    ],
+    what: `Connections from ${pod} fail at times, while other pods on ${node} connect. Unless a policy is the cause, a process in the pod disturbs the pod's own network namespace, and with it every process there.`,
+    // As long as policies are not ruled out, it may be a reject gap: that looks the same.
+    confidence: policy.holds === 'unknown' ? 'possible' : 'likely',
+    points,
   }
 }
 
-function judgeOne(suspect: Suspect, evidence: Evidence): Diagnosis | null {
-  const { pod, node, own, others, network } = suspect
+const byTrace = ({ pod, node, own }: Suspect): Signs => ({
+  what: `The packets of ${pod} never reach ${node}, so neither a policy nor the CNI stops them. A route, a routing rule or a firewall rule inside the pod does, or its interface is down.`,
+  confidence: 'certain',
+  points: [point('the packets do not leave the pod', true, `${shareText(tally(own.filter(staysInside)))} failed`)],
+})
+
+function judgeOne(suspect: Suspect, evidence: Evidence): Found | [] {
+  const { pod, node, own, others } = suspect
   const failing = own.filter(mayBeOfPod)
-  const signs = own.some(staysInside) ? byTrace(suspect) : byExclusion(suspect, evidence)
-  if (signs === null) return null
+  const signs = own.some(staysInside) ? byTrace(suspect) : byControl(suspect, evidence)
+  if (signs === null) return []
   return {
     ...signs,
-    rule: 'process-specific',
     title: "something in one pod's own network namespace breaks its connections",
     where: [pod, `node ${node}`],
     sinceMs: beganMs(failing, evidence),
     figures: [
       failureRate(`failed attempts from ${pod}`, failing),
       failureRate('failed attempts from other pods on the node', others),
-      ...counted('multicast groups that the pod joined', network?.multicastGroups),
-      ...counted('policy routing rules added in the pod', network?.foreignRules),
     ],
     details: differences(suspect, evidence),
     disproof: 'a fresh pod on the same node fails to reach the same targets at the same time',
+    advice: adviceFor(pod),
     source: 'Home Assistant networking: root cause analysis (field report, 2026-02-15)',
   }
 }
@@ -298,18 +204,9 @@ export const processSpecific: Rule = {
   judge(evidence) {
     const found = suspects(evidence)
     const notRead = found.filter(({ network }) => network === undefined).map(({ pod }) => pod)
-    const judged = found.flatMap((suspect) => {
-      const diagnosis = judgeOne(suspect, evidence)
-      return diagnosis === null ? [] : [{ suspect, diagnosis }]
-    })
-    const worst = judged.toSorted((a, b) => b.diagnosis.figures[0].value - a.diagnosis.figures[0].value)[0]
-    if (worst === undefined) return notFound
-    return {
-      diagnosis: worst.diagnosis,
-      notMeasured: [
-        ...notRead.map((pod) => `the network namespace of ${pod}`),
-        ...(worst.suspect.own.some(staysInside) ? [] : [freshNotMeasured(worst.suspect)]),
-      ],
-    }
+    const [diagnosis] = found
+      .flatMap((suspect) => judgeOne(suspect, evidence))
+      .toSorted((a, b) => b.figures[0].value - a.figures[0].value)
+    return diagnosis ? { diagnosis, notMeasured: notRead.map((pod) => `the network namespace of ${pod}`) } : notFound
   },
 }

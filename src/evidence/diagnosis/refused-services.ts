@@ -14,12 +14,9 @@ export const refusedServices: Rule = {
     const where = found.map(({ node, services }) => `node ${node}: ${services.join(', ')}`)
     const count = new Set(found.flatMap(({ services }) => services)).size
     return diagnosed({
-      rule: 'refused-services',
       title: 'nodes refuse connections to Services that have pods',
       what: 'While these Services had no pods, kube-proxy had a rule that refused connections to them. kube-proxy later deleted that rule, but kube-router wrote it back. These nodes refuse the Services until kube-proxy writes its rules again, which can take an hour.',
       where,
-      sinceMs: null,
-      confidence: 'certain',
       figures: [{ what: 'Services that a node refuses', value: count, unit: 'count' }],
       points: [point("kube-proxy's other rules send the same Services to pods", true, `${count}`)],
       disproof: 'the Services work from pods on these nodes',

@@ -7,12 +7,14 @@ import {
   type Advice,
   confidenceOf,
   type Detail,
+  diagnosed,
   type Figure,
   notFound,
   type Point,
   point,
   type Rule,
 } from './diagnosis.ts'
+import { moveToCilium } from './fresh-pods.ts'
 import { policiesSelecting, policyTests } from './policy-tests.ts'
 import { type RejectCounters, rejectCounters } from './reject-counters.ts'
 import {
@@ -49,16 +51,10 @@ interface Seen {
   rejects: RejectCounters
 }
 
+/** Without such failures, the rule does not look further. */
 function failsByAddress({ pairs }: Seen): Point {
-  const byAddress = pairs.filter(isByAddress)
-  const failing = byAddress.filter(isIntermittent)
-  return point(
-    'connections to IP addresses fail, so DNS is not the cause',
-    byAddress.length === 0 ? undefined : failing.length > 0,
-    byAddress.length === 0
-      ? 'no connection to an address was tried'
-      : shareText(tally(failing.length > 0 ? failing : byAddress)),
-  )
+  const failing = pairs.filter((pair) => isByAddress(pair) && isIntermittent(pair))
+  return point('connections to IP addresses fail, so DNS is not the cause', true, shareText(tally(failing)))
 }
 
 /**
@@ -154,17 +150,6 @@ function burstFigures(affected: readonly WatchedPair[]): Figure[] {
   ]
 }
 
-function policyCounts({ facts }: Evidence): Detail {
-  const counts = new Map<string, number>()
-  for (const { namespace } of facts.kube.policies) counts.set(namespace, (counts.get(namespace) ?? 0) + 1)
-  const rows = [...counts].toSorted(([a, x], [b, y]) => y - x || (a < b ? -1 : 1))
-  return {
-    title: `${facts.kube.policies.length} NetworkPolicies by namespace`,
-    head: ['namespace', 'policies'],
-    rows: rows.slice(0, 8).map(([name, count]) => [name, String(count)]),
-  }
-}
-
 function cronJobs(evidence: Evidence): Detail[] {
   const shares = cronJobShares(evidence)
   if (shares.length === 0) return []
@@ -189,10 +174,7 @@ function adviceFor(evidence: Evidence, pods: readonly string[]): Advice[] {
     .slice(0, 3)
     .map(({ name }) => name)
   return [
-    {
-      text: 'Move to Cilium, which enforces policies without iptables. Check first whether the cluster is ready:',
-      command: 'migrate preflight',
-    },
+    moveToCilium,
     ...(busiest.length === 0
       ? []
       : [
@@ -243,24 +225,21 @@ export const rejectGap: Rule = {
     // If no counter rises, or unselected pods fail as well, kube-router is not the cause.
     if (counters.holds === 'false' || selection.holds === 'false' || confidence === null)
       return { ...notFound, notMeasured: rejects.problems }
-    return {
-      diagnosis: {
-        rule: 'reject-gap',
-        title: 'kube-router rejects connections while it rewrites its rules',
-        what: "kube-router rewrites its iptables rules when a pod, an endpoint or a policy changes. For a moment, the rules that allow a pod's traffic are missing. The REJECT rule at the end of the pod's KUBE-POD-FW chain then refuses every new connection, to any target. Connections that are already open keep working.",
-        where: [...pods, ...new Set(affected.map(({ series }) => `node ${series.fromNode}`))],
-        sinceMs: beganMs(affected, evidence),
-        confidence,
-        figures: figuresOf(evidence, affected, rejects),
-        points,
-        details: [policyCounts(evidence), ...cronJobs(evidence)],
-        disproof:
-          "the pod's REJECT counters do not rise while its connections fail, or pods that no policy selects fail as often",
-        advice: adviceFor(evidence, pods),
-        source: 'K3s kube-router NetworkPolicy REJECT gaps (field report, K3s v1.34.4); kube-router#873, k3s#7244',
-      },
-      notMeasured: rejects.problems,
-    }
+    const diagnosis = {
+      title: 'kube-router rejects connections while it rewrites its rules',
+      what: "kube-router rewrites its iptables rules when a pod, an endpoint or a policy changes. For a moment, the rules that allow a pod's traffic are missing. The REJECT rule at the end of the pod's KUBE-POD-FW chain then refuses every new connection, to any target. Connections that are already open keep working.",
+      where: [...pods, ...new Set(affected.map(({ series }) => `node ${series.fromNode}`))],
+      sinceMs: beganMs(affected, evidence),
+      confidence,
+      figures: figuresOf(evidence, affected, rejects),
+      points,
+      details: cronJobs(evidence),
+      disproof:
+        "the pod's REJECT counters do not rise while its connections fail, or pods that no policy selects fail as often",
+      advice: adviceFor(evidence, pods),
+      source: 'K3s kube-router NetworkPolicy REJECT gaps (field report, K3s v1.34.4); kube-router#873, k3s#7244',
+    } as const
+    return diagnosed(diagnosis, rejects.problems)
   },
 }
 

@@ -1,6 +1,6 @@
 import type { NodeSignals } from '../baseline/evidence.ts'
 import { conflictsOf, type NodeConflict, type Signals, signalPoints, thresholds, worst } from './conflict-signals.ts'
-import { type Advice, type Diagnosis, type Figure, isStoppedThere, type Point, point, type Rule } from './diagnosis.ts'
+import { type Advice, type Diagnosis, diagnosed, type Figure, isStoppedThere, type Rule } from './diagnosis.ts'
 
 /** Where the decision flow of the field guide ends. */
 type Branch = 'contention' | 'corruption' | 'too-many-rules' | 'watch-failure' | 'cni' | 'conntrack'
@@ -149,14 +149,6 @@ export const ruleConflict: Rule = {
     const [first, ...rest] = figuresOf(affected)
     if (leading === undefined || first === undefined) return { diagnosis: null, notMeasured }
     const { one, has, branch } = leading
-    const points: Point[] = [
-      ...signalPoints(nodes),
-      point(
-        'rules have lost their match condition, such as a bare DROP in KUBE-FIREWALL',
-        has('malformed'),
-        `${one.node}: ${one.signals.malformed.shown}`,
-      ),
-    ]
     const isLocal = affected.length < nodes.length || nodes.length === 1
     const sentences = [
       explanations[branch],
@@ -165,21 +157,17 @@ export const ruleConflict: Rule = {
         ? 'Only the nodes named below show this problem, so look for the cause there.'
         : 'All nodes show this problem, so look for a cause in the whole cluster: a roll-out, or an API server that does not answer.',
     ]
-    return {
-      diagnosis: {
-        rule: 'rule-conflict',
-        title: titles[branch],
-        what: sentences.join(' '),
-        where: affected.map(({ node }) => `node ${node}`),
-        sinceMs: null,
-        confidence: confidenceFor(has),
-        figures: [first, ...rest],
-        points,
-        disproof: 'the same failures happen on a node without any of these signs',
-        advice: adviceFor(branch, one, has('malformed')),
-        source: 'Kubernetes kube-proxy and CNI rule conflicts: detection and fix (field guide)',
-      },
-      notMeasured,
-    }
+    const diagnosis = {
+      title: titles[branch],
+      what: sentences.join(' '),
+      where: affected.map(({ node }) => `node ${node}`),
+      confidence: confidenceFor(has),
+      figures: [first, ...rest],
+      points: signalPoints(nodes),
+      disproof: 'the same failures happen on a node without any of these signs',
+      advice: adviceFor(branch, one, has('malformed')),
+      source: 'Kubernetes kube-proxy and CNI rule conflicts: detection and fix (field guide)',
+    } as const
+    return diagnosed(diagnosis, notMeasured)
   },
 }

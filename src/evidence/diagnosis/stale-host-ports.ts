@@ -1,6 +1,6 @@
 import { staleOf } from '../../changes/cleanup/stale-host-ports.ts'
 import { lostValues } from '../../cluster/values/lost-values.ts'
-import { confidenceOf, notFound, point, type Rule } from './diagnosis.ts'
+import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 export const staleHostPorts: Rule = {
   id: 'stale-host-ports',
@@ -19,34 +19,26 @@ export const staleHostPorts: Rule = {
     const blocked = facts.kube.pods.filter(
       ({ phase, hostPorts }) => phase === 'Running' && hostPorts.some((port) => ports.includes(port)),
     )
-    const points = [
-      point('host port rules of deleted pods are still there', true, `${entries}, ports ${ports.join(', ') || '-'}`),
-      point(
-        'a running pod uses one of these ports',
-        blocked.length > 0,
-        blocked.map(({ namespace, name }) => `${namespace}/${name}`).join(', ') || 'none',
-      ),
-    ]
-    return {
-      diagnosis: {
-        rule: 'stale-host-ports',
-        title: 'host ports forward to deleted pods',
-        what: 'The chain CNI-HOSTPORT-DNAT still has rules of deleted pods. These rules come first, and send connections to an address that no longer exists. A running pod with the same port gets no connections.',
-        where: found.map(({ node, ports: own }) => `node ${node}: ${own.join(', ')}`),
-        sinceMs: null,
-        confidence: confidenceOf(points, true) ?? 'possible',
-        figures: [
-          { what: 'host port rules of deleted pods', value: entries, unit: 'rules' },
-          { what: 'running pods whose host port has a stale rule', value: blocked.length, unit: 'count' },
-        ],
-        points,
-        disproof: '`crictl pods` lists the sandbox ids that these rules name',
-        advice: [
-          { text: 'Remove these rules, and nothing else. The plan has a step for it.', command: 'migrate plan' },
-        ],
-        source: 'rancher/rke#3440; cilium#38083',
-      },
-      notMeasured,
-    }
+    const diagnosis = {
+      title: 'host ports forward to deleted pods',
+      what: 'The chain CNI-HOSTPORT-DNAT still has rules of deleted pods. These rules come first, and send connections to an address that no longer exists. A running pod with the same port gets no connections.',
+      where: found.map(({ node, ports: own }) => `node ${node}: ${own.join(', ')}`),
+      figures: [
+        { what: 'host port rules of deleted pods', value: entries, unit: 'rules' },
+        { what: 'running pods whose host port has a stale rule', value: blocked.length, unit: 'count' },
+      ],
+      points: [
+        point('host port rules of deleted pods are still there', true, `${entries}, ports ${ports.join(', ') || '-'}`),
+        point(
+          'a running pod uses one of these ports',
+          blocked.length > 0,
+          blocked.map(({ namespace, name }) => `${namespace}/${name}`).join(', ') || 'none',
+        ),
+      ],
+      disproof: '`crictl pods` lists the sandbox ids that these rules name',
+      advice: [{ text: 'Remove these rules, and nothing else. The plan has a step for it.', command: 'migrate plan' }],
+      source: 'rancher/rke#3440; cilium#38083',
+    } as const
+    return diagnosed(diagnosis, notMeasured)
   },
 }

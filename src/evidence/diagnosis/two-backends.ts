@@ -1,9 +1,9 @@
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
-import { chainsOf, parse, tablesOf } from '../../cluster/netfilter/ruleset.ts'
+import { chainsOf, tablesOf } from '../../cluster/netfilter/ruleset.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { ownedRules, sumOf } from './cni-traces.ts'
-import { confidenceOf, diagnosed, isStoppedThere, notFound, point, type Rule } from './diagnosis.ts'
+import { diagnosed, isStoppedThere, notFound, point, type Rule } from './diagnosis.ts'
 import { expectedPairs, tally } from './watched-pairs.ts'
 
 /** Chains of kube-proxy, kubelet, kube-router, flannel, portmap, Cilium and Calico. */
@@ -19,22 +19,14 @@ const kubernetes: RuleFinder = (ruleset) =>
   }))
 
 /** The number of rules in each backend. The kubelet's canaries are chains without rules and do not count. */
-function countRules(node: NodeFacts): { node: string; nft: number; legacy: number } {
+function countRules(node: NodeFacts) {
   const owned = ownedRules(node, kubernetes)
-  const of = (backend: string) => sumOf(owned.filter(({ ruleset }) => ruleset.endsWith(`-${backend}`)))
-  return { node: node.name, nft: of('nft'), legacy: of('legacy') }
-}
-
-/** Those of the backend that has fewer rules, which is likely the stale one. */
-function fewerChains(node: NodeFacts): string {
-  const { nft, legacy } = countRules(node)
-  const backend = legacy <= nft ? 'legacy' : 'nft'
-  const texts = [`ip-${backend}`, `ip6-${backend}`] as const
-  const chains = texts.flatMap((name) => {
-    const text = node.netfilter.rulesets[name]
-    return text ? kubernetes(parse(text, node.name)).flatMap((table) => table.chains) : []
-  })
-  return `${backend} has ${firstFew([...new Set(chains)])}`
+  const of = (backend: string) => owned.filter(({ ruleset }) => ruleset.endsWith(`-${backend}`))
+  const [nft, legacy] = [sumOf(of('nft')), sumOf(of('legacy'))]
+  // The backend that has fewer rules is likely the stale one.
+  const stale = legacy <= nft ? 'legacy' : 'nft'
+  const chains = new Set(of(stale).flatMap((one) => one.chains))
+  return { node: node.name, nft, legacy, fewer: `${stale} has ${firstFew([...chains])}` }
 }
 
 export const twoBackends: Rule = {
@@ -50,35 +42,29 @@ export const twoBackends: Rule = {
     const writers = found.flatMap(({ node }) => evidence.signals[node]?.iptables ?? [])
     const used = new Set(writers.flatMap(({ backend }) => backend ?? []))
     const { tried, failed } = tally(expectedPairs(evidence))
-    const points = [
-      point(
-        'both backends have rules of Kubernetes or a CNI',
-        true,
-        found.map(({ node, nft, legacy }) => `${node}: ${nft} nft, ${legacy} legacy`).join('; '),
-      ),
-      point(
-        'programs on these nodes use different backends',
-        used.size === 0 ? undefined : used.size > 1,
-        writers.map(({ where, version, backend }) => `${where} ${version} ${backend ?? ''}`.trim()).join('; ') ||
-          'not read',
-      ),
-      point('connections fail that policies allow', tried === 0 ? undefined : failed > 0, `${failed} of ${tried}`),
-    ]
     return diagnosed({
-      rule: 'two-backends',
       title: 'Kubernetes rules are in both iptables backends, nft and legacy',
       what: 'Every packet must pass both rule sets. What one allows, the other may still refuse. Either one set is left over from earlier, or two programs use different backends. Each iptables program shows only one of the two rule sets, nft or legacy.',
-      where: Object.values(evidence.facts.nodes)
-        .filter(({ name }) => found.some(({ node }) => node === name))
-        .map((node) => `node ${node.name}: ${fewerChains(node)}`),
-      sinceMs: null,
-      confidence: confidenceOf(points, true) ?? 'possible',
+      where: found.map(({ node, fewer }) => `node ${node}: ${fewer}`),
       figures: [
         { what: `nft rules on ${first.node}`, value: first.nft, unit: 'rules' },
         { what: `legacy rules on ${first.node}`, value: first.legacy, unit: 'rules' },
         { what: 'nodes with both', value: found.length, unit: 'count' },
       ],
-      points,
+      points: [
+        point(
+          'both backends have rules of Kubernetes or a CNI',
+          true,
+          found.map(({ node, nft, legacy }) => `${node}: ${nft} nft, ${legacy} legacy`).join('; '),
+        ),
+        point(
+          'programs on these nodes use different backends',
+          used.size === 0 ? undefined : used.size > 1,
+          writers.map(({ where, version, backend }) => `${where} ${version} ${backend ?? ''}`.trim()).join('; ') ||
+            'not read',
+        ),
+        point('connections fail that policies allow', tried === 0 ? undefined : failed > 0, `${failed} of ${tried}`),
+      ],
       disproof: 'on every node, one of the two sets has no chain of Kubernetes',
       advice: [
         {

@@ -5,7 +5,7 @@ import { flannelBridge } from '../../cluster/flannel/names.ts'
 import { apiAskedMs } from '../../cluster/host/pace.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { clusterCidrs, flannelIsOff, hasOtherCni, isIn } from './cni-traces.ts'
-import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
+import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 /** Cilium's endpoint appears in the API a moment after its pod runs. */
 const settledMs = 60_000
@@ -49,39 +49,35 @@ export const unmanagedPods: Rule = {
     const bridged = Object.values(facts.nodes).filter(({ network }) =>
       network.links.some(({ kind, master }) => kind === 'veth' && master === flannelBridge),
     )
-    const points = [
-      point(
-        'flannel is off and Cilium is installed',
-        true,
-        `flannel-backend: none; Cilium on ${facts.kube.cilium.nodes.length} nodes`,
-      ),
-      point(
-        "pods have no Cilium endpoint and no address from Cilium's range",
-        true,
-        `${left.length} of ${pods.length} running pods`,
-      ),
-      point(
-        "their addresses are in flannel's range",
-        inOldRange.length === left.length,
-        `${inOldRange.length} of ${left.length}`,
-      ),
-      point(
-        "pods are still connected to flannel's bridge cni0",
-        bridged.length > 0,
-        bridged.length > 0 ? `on ${bridged.map(({ name }) => name).join(', ')}` : 'none',
-      ),
-    ]
     return diagnosed({
-      rule: 'unmanaged-pods',
       title: 'pods still use the network of the old CNI',
       what: 'These pods were created before the CNI was changed, and kept their old network. New pods cannot reach them, and no policy protects them. The API still shows them as Running and Ready.',
       where: left.map(({ namespace, name, node }) => `${namespace}/${name} (${node ?? '-'})`),
-      sinceMs: null,
-      confidence: confidenceOf(points, true) ?? 'possible',
       figures: [
         { what: `pods on the old network (out of ${pods.length} running pods)`, value: left.length, unit: 'count' },
       ],
-      points,
+      points: [
+        point(
+          'flannel is off and Cilium is installed',
+          true,
+          `flannel-backend: none; Cilium on ${facts.kube.cilium.nodes.length} nodes`,
+        ),
+        point(
+          "pods have no Cilium endpoint and no address from Cilium's range",
+          true,
+          `${left.length} of ${pods.length} running pods`,
+        ),
+        point(
+          "their addresses are in flannel's range",
+          inOldRange.length === left.length,
+          `${inOldRange.length} of ${left.length}`,
+        ),
+        point(
+          "pods are still connected to flannel's bridge cni0",
+          bridged.length > 0,
+          bridged.length > 0 ? `on ${bridged.map(({ name }) => name).join(', ')}` : 'none',
+        ),
+      ],
       disproof: '`kubectl get ciliumendpoints -A` lists every one of these pods',
       advice: [
         {

@@ -1,5 +1,5 @@
 import type { NodeFacts } from '../../model/facts/facts.ts'
-import { confidenceOf, diagnosed, notFound, point, type Rule } from './diagnosis.ts'
+import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
 interface Clash {
   node: string
@@ -31,25 +31,21 @@ export const vxlanPortClash: Rule = {
     const [first] = found
     if (first === undefined) return notFound
     const holders = found.flatMap(({ holder }) => holder ?? [])
-    const points = [
-      point('a tunnel is DOWN', true, found.map(({ node, down }) => `${node}: ${down}`).join(', ')),
-      point(
-        'another tunnel uses the same UDP port',
-        holders.length === found.length,
-        holders.length === 0
-          ? 'no other tunnel is up on that port; it may have been removed since'
-          : `${holders.join(', ')} on UDP ${first.port}`,
-      ),
-    ]
     return diagnosed({
-      rule: 'vxlan-port-clash',
       title: "flannel's and Cilium's tunnels use the same UDP port",
       what: `Only one tunnel on a node can use UDP port ${first.port}. The second one stays DOWN, and no error is shown. Pods and Cilium's agent look healthy, but pods cannot reach pods on other nodes.`,
       where: found.map(({ node, down }) => `node ${node}: ${down}`),
-      sinceMs: null,
-      confidence: confidenceOf(points, true) ?? 'possible',
       figures: [{ what: `nodes whose tunnel on UDP ${first.port} is DOWN`, value: found.length, unit: 'count' }],
-      points,
+      points: [
+        point('a tunnel is DOWN', true, found.map(({ node, down }) => `${node}: ${down}`).join(', ')),
+        point(
+          'another tunnel uses the same UDP port',
+          holders.length === found.length,
+          holders.length === 0
+            ? 'no other tunnel is up on that port; it may have been removed since'
+            : `${holders.join(', ')} on UDP ${first.port}`,
+        ),
+      ],
       disproof: '`ip -d link show type vxlan` shows each tunnel UP and on its own port',
       advice: [
         {

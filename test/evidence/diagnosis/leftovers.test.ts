@@ -68,7 +68,7 @@ describe('stale host ports', () => {
       evidence.facts.kube.pods.push(job)
       expect(staleHostPorts.judge(evidence).diagnosis).toBeNull()
       job.node = 's1'
-      expect(staleHostPorts.judge(evidence).diagnosis?.rule).toBe('stale-host-ports')
+      expect(staleHostPorts.judge(evidence).diagnosis?.where).toEqual(['node a1: 80, 443'])
     },
   )
 

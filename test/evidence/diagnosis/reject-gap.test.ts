@@ -97,14 +97,14 @@ describe('the cause is not named', () => {
   })
 
   test.each([
-    [2, null],
-    [3, 'reject-gap'],
-  ])('after %i failures the result is %s', (count, rule) => {
+    [2, false],
+    [3, true],
+  ])('after %i failures the cause is found: %s', (count, isFound) => {
     const evidence = gapEvidence()
     const [first, second] = affected(evidence)
     if (first) first.attempts = attempts((after, index) => (index < count ? [1, 'refused'] : works(after, index)))
     if (second) second.attempts = attempts(works)
-    expect(rejectGap.judge(evidence).diagnosis?.rule ?? null).toBe(rule)
+    expect(rejectGap.judge(evidence).diagnosis !== null).toBe(isFound)
   })
 })
 
@@ -120,10 +120,9 @@ test('the figures have the failure rate with its interval, bursts, and rewrites 
   expect(of('rewrites')).toMatchObject({ value: 9, unit: '/min' })
 })
 
-test('policies are counted by namespace, CronJobs by their pods, and the advice suspends the busiest CronJobs', () => {
+test('CronJobs are counted by their pods, and the advice suspends the busiest CronJobs', () => {
   const { details, advice } = found(gapEvidence())
-  expect(details?.[0]?.rows[0]).toEqual(['web', '71'])
-  expect(details?.[1]?.rows.map(([name, , changes, share]) => [name, changes, share])).toEqual([
+  expect(details?.[0]?.rows.map(([name, , changes, share]) => [name, changes, share])).toEqual([
     ['infra/home-ip-updater', '12', '55 %'],
     ['monitoring/cloudfront-to-loki', '6', '27 %'],
     ['monitoring/agilepoker-to-loki', '4', '18 %'],
