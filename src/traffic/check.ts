@@ -9,7 +9,6 @@ import { about, withAccepted } from '../model/steps/finding.ts'
 import { podsAwaited } from './judge/awaited-pods.ts'
 import { brokenFindings } from './judge/broken-findings.ts'
 import { changedFindings, openedByPolicies, openedFindings } from './judge/changed-findings.ts'
-import { datagramFindings } from './judge/datagram-findings.ts'
 import { dropLines } from './judge/drop-lines.ts'
 import { egressFindings } from './judge/egress-findings.ts'
 import { firewallFindings } from './judge/firewall-findings.ts'
@@ -17,11 +16,11 @@ import { flowFindings } from './judge/flow-findings.ts'
 import { inProgressOn } from './judge/in-progress.ts'
 import { isBroken, type Judged, judge, ofSort } from './judge/judge.ts'
 import { causesIn } from './judge/known-causes.ts'
-import { largeFindings, newPodFindings } from './judge/node-findings.ts'
 import { beyondLimits, northSouthFindings, unrecordedNorthSouth } from './judge/north-south-findings.ts'
 import { pairFindings, pairsKept } from './judge/pair-findings.ts'
 import { newPodsOn, probeFamilies } from './judge/paths.ts'
-import { askerAwaited, dnsFindings, hostPortFindings, policyFindings, withDnsOfPairs } from './judge/policy-findings.ts'
+import { askerAwaited, dnsFindings, policyFindings, withDnsOfPairs } from './judge/policy-findings.ts'
+import { fineFindings, unbrokenFindings } from './judge/unbroken-findings.ts'
 import { outside } from './probes/exposed-ports.ts'
 
 const ofTraffic =
@@ -75,11 +74,11 @@ export function checkTraffic(
     ]
   const before = record ?? withoutProbes(read)
   const now = read.probed || before.reachability ? read : withDnsOfPairs(read)
-  const [judged, explain] = [judge(before, now), causesIn(cilium.version, before, now)]
+  const [judged, explain] = [judge(before, now), causesIn(cilium.version, now)]
   const [ways, dns, opened] = [ofSort(judged, 'north-south'), ofSort(judged, 'dns'), openedByPolicies(judged, now)]
   const inProgress = (paths: readonly Judged[]) => (waits ? inProgressOn(paths, before, now) : undefined)
   const isOnCilium = isInTrial(now) || isMigrated(now)
-  return [
+  const found = [
     ...awaiting(
       waits && !isOnCilium ? 'kube-router is writing its rules' : inProgress(opened),
       openedFindings(opened, before, now),
@@ -91,28 +90,26 @@ export function checkTraffic(
     ]),
     ...changedFindings(judged),
     ...(now.exits ? egressFindings(ofSort(judged, 'egress')) : []),
-    ...northSouthFindings(ways, explain),
+    ...northSouthFindings(ways),
     ...(record && !record.ways ? [unrecordedNorthSouth(record)] : []),
     ...beyondLimits(now),
     ...(before.reachability && now.reachability
       ? pairFindings(ofSort(judged, 'pair'))
       : [pairsKept.unsure(`it was not recorded which pods can connect ${before.reachability ? 'now' : 'before'}`)]),
-    ...datagramFindings(ofSort(judged, 'datagram')),
-    ...policyFindings([...ofSort(judged, 'policy'), ...dns, ...ofSort(judged, 'host-port')]),
+    ...policyFindings(ofSort(judged, 'policy')),
     ...(now.probed
       ? dns.length === 0 && waits
         ? awaiting('a pod is starting', askerAwaited(now))
         : dnsFindings(dns)
       : []),
-    ...hostPortFindings(ofSort(judged, 'host-port')),
-    ...largeFindings(ofSort(judged, 'large'), judged.some(isBroken)),
-    ...newPodFindings(ofSort(judged, 'new-pod')),
+    ...unbrokenFindings(judged, now, explain),
     ...(now.judgedFlows ? flowFindings(judged, now.judgedFlows, waits) : []),
     // With a broken path, they may be its victims.
     ...(waits && !judged.some(isBroken)
       ? awaiting('these pods are coming back', podsAwaited(judged, before, now))
       : []),
-  ].map((one) => withAccepted(one, now.accepted ?? []))
+  ]
+  return [...found, ...fineFindings(judged, found)].map((one) => withAccepted(one, now.accepted ?? []))
 }
 
 /** What is broken, by names that are the same at the next check. */

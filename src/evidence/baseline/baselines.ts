@@ -96,13 +96,16 @@ export async function readBaseline(path: string, cluster: string): Promise<Evide
   return result.data
 }
 
-/** The cluster in the newest baseline. undefined: there is none. A plan needs none, and warns of a damaged one with its flows. */
-export async function storedBaseline({ stateDir, cluster }: Inventory): Promise<Evidence['facts'] | undefined> {
-  try {
-    const file = await openBaselines(stateDir, cluster.name).newest()
-    return file === null ? undefined : (await readBaseline(file, cluster.name)).facts
-  } catch (error) {
-    if (error instanceof InputError) return undefined
-    throw error
-  }
+/** @throws InputError as `readBaseline` */
+export async function newestBaseline({ stateDir, cluster }: Inventory): Promise<Evidence | undefined> {
+  const file = await openBaselines(stateDir, cluster.name).newest()
+  return file === null ? undefined : await readBaseline(file, cluster.name)
 }
+
+export const ifUnreadable = (error: unknown): undefined => {
+  if (!(error instanceof InputError)) throw error
+}
+
+/** The cluster in the newest baseline. undefined: there is none. A plan needs none, and warns of a damaged one with its flows. */
+export const storedBaseline = async (inventory: Inventory): Promise<Evidence['facts'] | undefined> =>
+  (await newestBaseline(inventory).catch(ifUnreadable))?.facts

@@ -110,23 +110,19 @@ async function readPiece(node: Node, watch: string, offset: number): Promise<str
 
 /** Collects attempts by pair, with times by the operator's clock. */
 export function collectAttempts(chosen: readonly ChosenPair[], facts: Facts) {
-  const matrix = [...chosen]
-  const attempts = new Map<string, Series['attempts']>(matrix.map(({ id }) => [id, []]))
+  const pairs = new Map<string, ChosenPair & Pick<Series, 'attempts'>>()
   const addresses = new Map<string, string>()
-  const denied = new Set(matrix.filter(({ allowed }) => allowed === false).map(({ id }) => id))
   const counts = { attempts: 0, failures: 0 }
   const withoutSource = new Set<string>()
   let broken = 0
+  /** Adds the pairs that it does not know yet. */
+  function include(more: readonly ChosenPair[]): void {
+    for (const one of more) pairs.getOrInsert(one.id, { ...one, attempts: [] })
+  }
+  include(chosen)
   return {
     counts,
-    /** Adds the pairs that it does not know yet. */
-    include(pairs: readonly ChosenPair[]) {
-      for (const one of pairs.filter(({ id }) => !attempts.has(id))) {
-        matrix.push(one)
-        attempts.set(one.id, [])
-        if (one.allowed === false) denied.add(one.id)
-      }
-    },
+    include,
     /** Notes the address of each pair. */
     pointed(targets: ReadonlyMap<string, readonly Target[]>) {
       for (const { id, address } of [...targets.values()].flat()) addresses.set(id, address)
@@ -143,24 +139,24 @@ export function collectAttempts(chosen: readonly ChosenPair[], facts: Facts) {
             withoutSource.add(id)
             continue
           }
-          attempts.get(id)?.push([atMs - offsetMs, durationMs, outcome, firstByteMs])
+          pairs.get(id)?.attempts.push([atMs - offsetMs, durationMs, outcome, firstByteMs])
           counts.attempts++
-          if (outcome !== 'ok' && !denied.has(id)) counts.failures++
+          if (outcome !== 'ok' && pairs.get(id)?.allowed !== false) counts.failures++
         }
       }
       return hasMoved
     },
     /** @param sourcesSeen by Pair.id: the source address that the other end reported */
     series(sourcesSeen: ReadonlyMap<string, string>): Series[] {
-      return matrix.flatMap((one) => {
+      return [...pairs.values()].flatMap((one) => {
         const address = addresses.get(one.id)
         if (address === undefined) return []
-        const list = (attempts.get(one.id) ?? []).toSorted(([a], [b]) => a - b)
+        const list = one.attempts.toSorted(([a], [b]) => a - b)
         return [{ ...one, address, attempts: list, sourceSeen: sourcesSeen.get(one.id) ?? null }]
       })
     },
     problems(): string[] {
-      const lost = matrix.filter(({ id }) => !addresses.has(id)).map(({ id }) => id)
+      const lost = [...pairs.keys()].filter((id) => !addresses.has(id))
       return [
         ...(lost.length === 0
           ? []

@@ -12,7 +12,7 @@ import { mustAnswer } from '../../model/steps/world.ts'
 import { type Flows, flowsSchema } from '../../traffic/flows/facts.ts'
 import { continued } from '../../traffic/flows/flows.ts'
 import { glanceAtFlows, readRecording, startRecording } from '../../traffic/flows/recorder.ts'
-import { openBaselines, readBaseline } from './baselines.ts'
+import { ifUnreadable, newestBaseline } from './baselines.ts'
 import type { Evidence } from './evidence.ts'
 
 interface Cluster {
@@ -53,10 +53,9 @@ export async function withFlows(
   }
 }
 
-async function savedFlows({ stateDir, cluster }: Inventory): Promise<Flows | undefined> {
+async function savedFlows(inventory: Inventory): Promise<Flows | undefined> {
   try {
-    const file = await openBaselines(stateDir, cluster.name).newest()
-    return file === null ? undefined : (await readBaseline(file, cluster.name)).flows
+    return (await newestBaseline(inventory))?.flows
   } catch (error) {
     if (!(error instanceof InputError)) throw error
     // A plan needs no baseline, so a damaged one only warns.
@@ -78,15 +77,9 @@ async function plannedFlows({ stateDir, cluster }: Inventory): Promise<Flows | u
   return withFlowsSchema.safeParse(facts).data?.flows
 }
 
-const plannedIfReadable = (inventory: Inventory): Promise<Flows | undefined> =>
-  plannedFlows(inventory).catch((error: unknown) => {
-    if (!(error instanceof InputError)) throw error
-    return undefined
-  })
-
 /** Those of the newest baseline or of the last move, whichever are newer. Contacts no node. */
 export async function storedFlows(inventory: Inventory): Promise<Flows | undefined> {
-  const [saved, planned] = await Promise.all([savedFlows(inventory), plannedIfReadable(inventory)])
+  const [saved, planned] = await Promise.all([savedFlows(inventory), plannedFlows(inventory).catch(ifUnreadable)])
   return (saved?.untilMs ?? 0) > (planned?.untilMs ?? 0) ? saved : planned
 }
 
@@ -103,7 +96,7 @@ export async function newestFlows(inventory: Inventory, cluster: Cluster, kube: 
 async function upToDate(inventory: Inventory, cluster: Cluster, kube: KubeFacts, saved: Flows): Promise<Flows> {
   if (saved.goesOnUntilMs === null) return saved
   const now = await readRecording(cluster, kube, 'read', { recording: cluster.nodes.names, problems: [] })
-  const planned = await plannedIfReadable(inventory)
+  const planned = await plannedFlows(inventory).catch(ifUnreadable)
   // Without it, `now` names the nodes that record nothing.
   if (planned === undefined || planned.untilMs < saved.untilMs) return continued(saved, now)
   return now.goesOnUntilMs === null ? { ...planned, goesOnUntilMs: null } : continued(planned, now)

@@ -4,7 +4,7 @@ import { podsBehind } from '../../access/kube/services.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { ChosenPair } from '../../traffic/probes/candidates.ts'
-import { pairId, uniquePairs, withoutQuestion } from '../../traffic/probes/pairs.ts'
+import { pairId, serviceCalled, uniquePairs } from '../../traffic/probes/pairs.ts'
 import { sourcesOf } from '../../traffic/probes/representatives.ts'
 import type { Series } from './evidence.ts'
 import { workloadOfPod } from './observed/failures.ts'
@@ -48,15 +48,14 @@ export function withSuccessors(pairs: readonly ChosenPair[], first: Facts, now: 
 }
 
 /** Without the attempts from or to a pod that had ended, and the failures of a Service while it changed its pods. */
-export function whileRunning(all: readonly Series[], lives: readonly PodLife[], { kube }: Facts): Series[] {
+export function whileRunning(all: readonly Series[], lives: readonly PodLife[], facts: Facts): Series[] {
   const byName = Map.groupBy(lives, ({ pod }) => namespacedName(pod))
   return all.map((series) => {
     // A StatefulSet's next pod has the same name.
     const ends = [series.from, series.to].flatMap((end) => [byName.get(end) ?? []]).filter((own) => own.length > 0)
     const runs = (own: PodLife[], atMs: number, untilMs: number) =>
       own.some((life, at) => !hasEnded(life, untilMs) && (at === 0 || atMs >= (life.readyMs ?? untilMs + 1)))
-    const name = withoutQuestion(series.to).replace(/^(service|dns):/, '')
-    const service = isPod(series.to) ? undefined : kube.services.find((one) => namespacedName(one) === name)
+    const service = serviceCalled(facts, series)
     const everWorked = series.attempts.some(([, , outcome]) => outcome === 'ok')
     const backends = service && everWorked ? lives.filter(({ pod }) => podsBehind([pod], service).length > 0) : []
     const attempts = series.attempts.filter(

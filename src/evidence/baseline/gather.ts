@@ -12,6 +12,7 @@ import type { ChosenPair } from '../../traffic/probes/candidates.ts'
 import { locate } from '../../traffic/probes/pairs.ts'
 import { measure } from '../../traffic/probes/reachability.ts'
 import { isShortLived, notRepresented, sourcesOf } from '../../traffic/probes/representatives.ts'
+import { sum } from '../statistics/blocks.ts'
 import { findAnswering, silentPorts, sourcesSeen } from './answering-ports.ts'
 import { watchChurn } from './churn.ts'
 import { collectAttempts, watchConnections } from './connections.ts'
@@ -166,7 +167,8 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
     const wholeTime = { clock, durationMs: options.durationMs, signal: stopped }
     const fresh = watchFreshPods(nodes, pods, facts, options.flows ?? [], wholeTime)
     fresh.catch(() => {})
-    const cluster = watchCluster(options, wholeTime, facts, pods, async () => {
+    const ofCluster = { rejects: 0, reconciles: 0, churn: 0 }
+    const cluster = watchCluster(options, wholeTime, facts, pods, ofCluster, async () => {
       known = await options.look(known)
       return known.kube.pods
     })
@@ -178,12 +180,12 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
       return inPods
     }
     // Both are awaited at the end. If the loop throws before, their failures must not go unhandled.
-    cluster.done.catch(() => {})
+    cluster.catch(() => {})
     let lookedMs = fromMs
     while (!signal.aborted && clock.nowMs() < untilMs) {
       await pause(clock, Math.min(progressEveryMs * (options.isLight ? 3 : 1), untilMs - clock.nowMs()), signal)
       if (collected.add(await connections.read())) hasMoved = true
-      const counts = { ...collected.counts, ...cluster.counts() }
+      const counts = { ...collected.counts, ...ofCluster }
       options.onProgress({ leftMs: Math.max(0, untilMs - clock.nowMs()), pairs: matrix.length, ...counts })
       if (clock.nowMs() - fromMs >= options.durationMs * beforePods) lookIntoPods().catch(() => {})
       const looks = hasMoved && clock.nowMs() - lookedMs >= lookEveryMs
@@ -203,7 +205,7 @@ async function watch(options: GatherOptions, pods: PodWatch): Promise<Evidence> 
     collected.add(seen)
     const listened = { fromMs: listenedFromMs, untilMs: clock.nowMs() }
     const [{ notMeasured, ...rest }, ofPods, { freshPods, problem }, heard] = await Promise.all([
-      cluster.done,
+      cluster,
       lookIntoPods(),
       fresh,
       endListening(),
@@ -271,75 +273,54 @@ async function readClusterId(kube: KubeApi): Promise<string> {
   return uid
 }
 
-type Pods = Facts['kube']['pods']
-
 /**
- * Watches everything but connections: rejects, churn and the nodes' signals. Only reads. `done` resolves when the time is over or
- * the signal comes.
+ * Watches everything but connections: rejects, churn and the nodes' signals. Only reads. It ends when the time is over or the signal
+ * comes.
+ * @param counts is kept up to date
  * @param readPods is called once, at the end
  */
-function watchCluster(
+async function watchCluster(
   { nodes, kube, isLight = false }: GatherOptions,
   time: WatchTime,
   facts: Facts,
   podWatch: PodWatch,
-  readPods: () => Promise<Pods>,
-): {
-  counts(): Pick<GatherProgress, 'rejects' | 'reconciles' | 'churn'>
-  done: Promise<Pick<Evidence, 'rejects' | 'churn' | 'signals' | 'notMeasured'>>
-} {
-  const rejectProgress = new Map<string, RejectProgress>()
-  let churned = 0
-  let pods: Promise<Pods> | undefined
-  const podsOnce = () => {
-    pods ??= readPods()
-    return pods
+  counts: Pick<GatherProgress, 'rejects' | 'reconciles' | 'churn'>,
+  readPods: () => Promise<Facts['kube']['pods']>,
+): Promise<Pick<Evidence, 'rejects' | 'churn' | 'signals' | 'notMeasured'>> {
+  const progress = new Map<string, RejectProgress>()
+  let read: ReturnType<typeof readPods> | undefined
+  const pods = () => {
+    read ??= readPods()
+    return read
   }
-
-  async function run() {
-    const [rejects, { churn, problem }, signals] = await Promise.all([
-      Promise.all(
-        nodes.names.map((name) =>
-          sampleRejects(nodes.get(name), {
-            ...time,
-            isLight,
-            podAt: (address, atMs) => podAt(podWatch.lives(), address, atMs),
-            onSample: (progress) => rejectProgress.set(name, progress),
-          }),
-        ),
-      ),
-      watchChurn(kube, {
-        ...time,
-        onChurn: () => void churned++,
-      }),
-      Promise.all(
-        nodes.names.map(async (name) => {
-          const address = facts.nodes[name]?.address ?? name
-          return [name, await watchSignals(nodes.get(name), { ...time, address, pods: podsOnce })] as const
-        }),
-      ),
-    ])
-    return {
-      rejects,
-      churn,
-      signals: Object.fromEntries(signals),
-      notMeasured: [
-        ...rejects.flatMap((one) => (one.problem === null ? [] : [`rejects on ${one.node}: ${one.problem}`])),
-        ...(problem === null ? [] : [`changes in the API: ${problem}`]),
-        ...signals.flatMap(([, one]) => one.problems),
-      ],
-    }
+  const rejectsOn = (name: string) =>
+    sampleRejects(nodes.get(name), {
+      ...time,
+      isLight,
+      podAt: (address, atMs) => podAt(podWatch.lives(), address, atMs),
+      onSample(own) {
+        const all = [...progress.set(name, own).values()]
+        counts.rejects = all.some((one) => one.rejects === null) ? null : sum(all.map((one) => one.rejects ?? 0))
+        counts.reconciles = sum(all.map((one) => one.reconciles))
+      },
+    })
+  async function signalsOn(name: string) {
+    const address = facts.nodes[name]?.address ?? name
+    return [name, await watchSignals(nodes.get(name), { ...time, address, pods })] as const
   }
-
+  const [rejects, { churn, problem }, signals] = await Promise.all([
+    Promise.all(nodes.names.map(rejectsOn)),
+    watchChurn(kube, { ...time, onChurn: () => void counts.churn++ }),
+    Promise.all(nodes.names.map(signalsOn)),
+  ])
   return {
-    counts() {
-      const all = [...rejectProgress.values()]
-      return {
-        rejects: all.some((one) => one.rejects === null) ? null : all.reduce((sum, one) => sum + (one.rejects ?? 0), 0),
-        reconciles: all.reduce((sum, one) => sum + one.reconciles, 0),
-        churn: churned,
-      }
-    },
-    done: run(),
+    rejects,
+    churn,
+    signals: Object.fromEntries(signals),
+    notMeasured: [
+      ...rejects.flatMap((one) => (one.problem === null ? [] : [`rejects on ${one.node}: ${one.problem}`])),
+      ...(problem === null ? [] : [`changes in the API: ${problem}`]),
+      ...signals.flatMap(([, one]) => one.problems),
+    ],
   }
 }

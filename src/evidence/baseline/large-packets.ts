@@ -1,12 +1,9 @@
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { ChosenPair } from '../../traffic/probes/candidates.ts'
+import { sendLarge } from '../../traffic/probes/directions.ts'
 import { locate } from '../../traffic/probes/pairs.ts'
-import { askProbe } from '../../traffic/probes/requests.ts'
 import { messageOf } from './watch-time.ts'
-
-const how = { mode: 'read', timeoutMs: 30_000 } as const
-const rounds = 2
 
 /** Servers see these bytes. So it is one pair for each direction between nodes, and beyond that only web servers, which expect strangers. */
 function chooseForLarge(pairs: readonly ChosenPair[]): ChosenPair[] {
@@ -28,13 +25,10 @@ function chooseForLarge(pairs: readonly ChosenPair[]): ChosenPair[] {
 export async function loseLargePackets(nodes: Nodes, pairs: readonly ChosenPair[], facts: Facts) {
   const [lost, notMeasured] = [new Set<string>(), [] as string[]]
   const sending = [...locate(chooseForLarge(pairs), facts)].map(async ([node, all]) => {
-    let targets = all.filter(({ kind }) => kind !== 'wary')
+    const targets = all.filter(({ kind }) => kind !== 'wary')
     try {
-      for (let round = 0; round < rounds && targets.length > 0; round++) {
-        const { results } = await askProbe(nodes.get(node), 'large-packets', { targets }, how)
-        targets = targets.filter(({ id }) => results.some((one) => one.id === id && one.result === 'stuck'))
-      }
-      for (const { id } of targets) lost.add(id)
+      for (const [id, result] of await sendLarge(nodes, facts, new Map([[node, targets]])))
+        if (result === 'stuck') lost.add(id)
     } catch (error) {
       notMeasured.push(`large packets: ${messageOf(error)}`)
     }

@@ -8,7 +8,7 @@ import {
   withoutTraits,
 } from '../../traffic/probes/candidates.ts'
 import { chooseAmong } from '../../traffic/probes/choose-pairs.ts'
-import { pairId, withoutQuestion } from '../../traffic/probes/pairs.ts'
+import { pairId } from '../../traffic/probes/pairs.ts'
 import type { Series } from './evidence.ts'
 
 /** A baseline counts failures. Those of a Service say nothing, unless policies treat all its pods alike. */
@@ -56,7 +56,7 @@ function sameAsBefore(again: readonly Series[], found: readonly Candidate[]): Ch
   const now = new Map(found.map((one) => [one.id, withoutTraits(one)]))
   return again.map(({ address, attempts, sourceSeen, trace, late, isLargeLost, ...then }) => {
     const { id, to, kind } = then
-    const same = now.get(pairId({ ...then, to: withoutQuestion(to) }))
+    const same = now.get(pairId({ ...then, to: to.replace(/@.*/, '') }))
     return same ? { ...then, ...same, id, to, kind } : then
   })
 }

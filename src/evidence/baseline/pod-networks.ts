@@ -100,14 +100,14 @@ export async function watchPodNetworks(
 ): Promise<{ networks: PodNetwork[]; problem: string | null }> {
   const untilMs = clock.nowMs() + durationMs
   const pauseS = Math.max(isLight ? lightPauseS : shortestPauseS, Math.round(durationMs / 1000 / mostLooks))
-  const seen = choices.map(() => new Seen())
+  const seen = choices.map((): PodLook[] => [])
   const problems = new Set<string>()
   let looks = 0
   while (choices.length > 0 && !signal?.aborted) {
     try {
       const pods = choices.map(({ netns, destinations }) => ({ netns, destinations }))
       const { networks } = await askProbe(node, 'look-into-pods', { pods, times: lookups }, { mode: 'read', timeoutMs })
-      for (const [index, look] of networks.entries()) if (look.exists) seen[index]?.add(look)
+      for (const [index, look] of networks.entries()) if (look.exists) seen[index]?.push(look)
       looks += 1
     } catch (error) {
       problems.add(messageOf(error))
@@ -118,8 +118,8 @@ export async function watchPodNetworks(
   if (choices.length > 0 && looks === 0 && problems.size === 0)
     return { networks: [], problem: `${node.name}: stopped before the pods' networks were read` }
   const networks = choices.flatMap((choice, index) => {
-    const found = seen[index]
-    if (found?.exists) return [found.network(choice, node.name)]
+    const found = inAllLooks(seen[index] ?? [])
+    if (found) return [{ namespace: choice.namespace, pod: choice.pod, node: node.name, ...found }]
     problems.add(`${node.name}: ${choice.namespace}/${choice.pod} has no network namespace any longer`)
     return []
   })
@@ -130,47 +130,26 @@ export async function watchPodNetworks(
 const kernelRules = /^(0: from all lookup local|32766: from all lookup main|32767: from all lookup default)$/
 const mostRules = 100
 
-/** What was read from one namespace, in all looks together. */
-class Seen {
-  exists = false
-  private readonly routes = new Map<string, { asked: number; unicast: number; answers: Set<string> }>()
-  private readonly neighbours = new Map<string, string>()
-  private readonly groups = new Set<string>()
-  private readonly tables = new Set<string>()
-  private readonly rules = new Set<string>()
-  private sockets = { tcp: 0, tcpListening: 0, udp: 0, timeWait: 0 }
-
-  add({ routes, neighbours, sockets, rules, groups, tables }: PodLook): void {
-    this.exists = true
-    this.sockets = sockets
-    for (const { destination, kind } of routes) {
-      const route = this.routes.getOrInsert(destination, { asked: 0, unicast: 0, answers: new Set() })
-      route.asked += 1
-      if (kind === 'unicast') route.unicast += 1
-      route.answers.add(`netlink: ${kind}`)
-    }
-    for (const { address, state } of neighbours) this.neighbours.set(address, state)
-    for (const rule of rules) if (!kernelRules.test(rule) && this.rules.size < mostRules) this.rules.add(rule)
-    for (const group of groups) this.groups.add(group)
-    for (const table of tables) this.tables.add(table)
-  }
-
-  network({ namespace, pod }: PodChoice, node: string): PodNetwork {
-    return {
-      namespace,
-      pod,
-      node,
-      routes: [...this.routes].map(([destination, { asked, unicast, answers }]) => ({
-        destination,
-        asked,
-        unicast,
-        answers: [...answers],
-      })),
-      neighbours: [...this.neighbours].map(([address, state]) => ({ address, state })),
-      multicastGroups: [...this.groups],
-      sockets: this.sockets,
-      netfilterTables: [...this.tables],
-      foreignRules: [...this.rules],
-    }
+/** What was read from one namespace, in all looks together. null: there was none. */
+function inAllLooks(looks: readonly PodLook[]): Omit<PodNetwork, 'namespace' | 'pod' | 'node'> | null {
+  const last = looks.at(-1)
+  if (last === undefined) return null
+  const all = (list: 'groups' | 'tables' | 'rules') => [...new Set(looks.flatMap((look) => look[list]))]
+  const routes = looks.flatMap((look) => look.routes)
+  const neighbours = new Map(looks.flatMap((look) => look.neighbours).map((one) => [one.address, one]))
+  return {
+    routes: [...Map.groupBy(routes, ({ destination }) => destination)].map(([destination, own]) => ({
+      destination,
+      asked: own.length,
+      unicast: own.filter(({ kind }) => kind === 'unicast').length,
+      answers: [...new Set(own.map(({ kind }) => `netlink: ${kind}`))],
+    })),
+    neighbours: [...neighbours.values()],
+    multicastGroups: all('groups'),
+    sockets: last.sockets,
+    netfilterTables: all('tables'),
+    foreignRules: all('rules')
+      .filter((rule) => !kernelRules.test(rule))
+      .slice(0, mostRules),
   }
 }

@@ -1,9 +1,8 @@
 /** LoadBalancer Services whose addresses have changed since a record. Pure. */
-import type { KubePod } from '../../access/kube/facts.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { nodeAt, podOf } from '../probes/pairs.ts'
-import { type AnyPath, destinationOf, hopsOf } from '../probes/path-ends.ts'
+import { destinationOf, nodeAt, podOf } from '../probes/pairs.ts'
+import { type AnyPath, hopsOf, serviceOfPod } from '../probes/path-ends.ts'
 import { northSouthPath, type Tried } from './paths.ts'
 import type { Edit } from './verdict.ts'
 
@@ -16,11 +15,6 @@ interface Move {
   to: string[]
   /** ServiceLB has handed it over, as a plan with `cilium.loadBalancerPool` says. Or a rollback has handed it back. */
   isPlanned: boolean
-}
-
-function serviceOfPod({ labels }: KubePod): string | undefined {
-  const label = (key: string) => labels[`svccontroller.k3s.cattle.io/${key}`]
-  return label('svcname') && `${label('svcnamespace')}/${label('svcname')}`
 }
 
 const assignedTo = ({ addresses = [], externalIps = [] }: Service): string[] =>

@@ -4,68 +4,18 @@ import { readAgentLog } from '../../cluster/cilium/agent-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import { awaiting } from '../../engine/patience.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, type Check, firstFew } from '../../model/steps/finding.ts'
-import { hopsOf, podsOn } from '../probes/path-ends.ts'
-import { selecting } from '../probes/representatives.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
 import { type Group, groupsOf } from './causes.ts'
-import { datagramsArrive, whereToLook } from './datagram-findings.ts'
-import { egressKept, whyPodsOnly } from './egress-findings.ts'
-import { flowsHold, repairOf } from './flow-findings.ts'
 import { type Judged, ofSort } from './judge.ts'
 import type { Explain } from './known-causes.ts'
-import { largePackets, newPods } from './node-findings.ts'
-import { subjects } from './north-south-findings.ts'
 import { pairsKept } from './pair-findings.ts'
 import { countOf, pathLines, pathsText } from './path-text.ts'
-import { allowedWork, dnsAnswers, hostPorts } from './policy-findings.ts'
+import { checkOf, seeDrops, whereToLook } from './subjects.ts'
 import { orAccept } from './wording.ts'
 
 const tunnelOpen = about('tunnel-open', "the nodes receive each other's packets at the port of Cilium's tunnel")
 const nodesConnected = about('nodes-connected', 'pods reach the pods of every other node')
 const nodeCarries = about('node-carries', 'the pods of every node have their network')
-
-const seeDrops = (now: Facts, where: string): string =>
-  now.kube.cilium.config === null
-    ? `look at the rules and routes of ${where}: iptables-save, ip route`
-    : `see what is dropped: run cilium-dbg monitor --type drop in the Cilium pod of ${where}`
-
-const hasIpBlock = (path: Judged, now: Facts): boolean =>
-  podsOn(path, now).some((pod) => JSON.stringify(selecting(now.kube.policies, pod)).includes('"ipBlock":{'))
-
-/** The check that a path belongs to, and where to begin if its cause is not known. */
-function subjectOf(path: Judged, all: readonly Judged[], now: Facts): [Check, string] {
-  const drops = hasIpBlock(path, now)
-    ? 'look for policies whose ipBlock is meant for pods, nodes or the API (docs/policies.md#ipblock)'
-    : seeDrops(now, "the destination's node")
-  switch (path.sort) {
-    case 'north-south': {
-      const { check, look } = subjects[path.kind]
-      if (hopsOf(path, now).at(-1)?.service?.localOnly && !path.isWithdrawn)
-        return [check, 'the Service has externalTrafficPolicy: Local: docs/traffic.md']
-      return [check, path.isWithdrawn ? `${look}. ServiceLB's pods are kube-system/svclb-*` : look]
-    }
-    case 'datagram':
-      return [datagramsArrive, whereToLook(ofSort(all, 'datagram'))]
-    case 'egress':
-      return [egressKept, whyPodsOnly]
-    case 'host-port':
-      return [hostPorts, "on the port's node, look at its rules: iptables -t nat -S CNI-HOSTPORT-DNAT"]
-    case 'large':
-      return [
-        largePackets,
-        "the pods' MTU is too large for the network between these nodes. With VXLAN, the pods' MTU must be 50 bytes less than that of the node's interface: set MTU in the values of Cilium's chart, and recreate the pods",
-      ]
-    case 'new-pod':
-      return [
-        newPods,
-        `look at the first file in /etc/cni/net.d on that node, and at the Helm values under cni. Then ${readAgentLog}`,
-      ]
-    case 'flow':
-      return [flowsHold, repairOf(path.seen)]
-    default:
-      return [path.sort === 'dns' ? dnsAnswers : path.sort === 'policy' ? allowedWork : pairsKept, drops]
-  }
-}
 
 /** What only its own probe shows comes first. */
 const order: readonly Judged['sort'][] = [
@@ -99,7 +49,7 @@ function findingOf({ what, names, cause, paths: all }: Group, now: Facts): Findi
   const lost = first ? `${countOf(paths)}: ${pathsText(paths)}` : ''
   if (what === 'tunnel') return [tunnelFinding(all, lost)]
   if (first === undefined) return []
-  const [check, look] = subjectOf(first, paths, now)
+  const [check, look] = [checkOf(first), whereToLook(first, paths, now)]
   const says = (shared: string, advice = look) => [orAccept(check.blocks(`${shared}${lost}`, advice), paths)]
   const ifMany = (shared: string) => says(pathLines(paths).length > 1 ? shared : '')
   const isOfSize = paths.every((one) => one.sort === 'large' || (one.sort === 'datagram' && one.arrivedBytes?.length))

@@ -6,43 +6,20 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf } from '../../model/facts/ipv6.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import type { Drop, Drops, PacketEnd } from '../probes/drops.ts'
-import { backendsOf } from '../probes/pair-policies.ts'
-import { nodeAddress, type Path, socketText } from '../probes/pairs.ts'
-import { protocolOf } from '../probes/path-ends.ts'
+import { nodeAt, type Path, socketText } from '../probes/pairs.ts'
+import { hopsOf } from '../probes/path-ends.ts'
 import { isBroken, type Judged } from './judge.ts'
 
 type LostPath = Judged<'pair' | 'north-south' | 'datagram' | 'egress'> & Path
 
-/** The Services that a path leads to, each with its port. */
-const servicesOf = (path: LostPath, { kube }: Facts) =>
-  kube.services.flatMap((service) => {
-    const [{ to, address, port }, protocol] = [path, protocolOf(path)]
-    const isAt = service.clusterIp === address || service.addresses?.includes(address ?? '')
-    // No two Services have the same.
-    const isNodePort = to.startsWith('node-port:')
-    return service.ports
-      .filter((one) => one.protocol === protocol && (isNodePort ? one.nodePort === port : isAt && one.port === port))
-      .map((served) => ({ service, served }))
-  })
-
-/** The destination, and what it may be translated to. */
+/** The destination, and what it may be translated to. At a node's address, ServiceLB's pod may get it first. */
 function endsOf(path: LostPath, now: Facts): PacketEnd[] {
-  const { address, port } = path
-  const ofServices = servicesOf(path, now).flatMap(({ service, served }) => [
-    { address: service.clusterIp, port: served.port },
-    ...backendsOf(service, served, now).map(({ end, port }) => ({
-      address: end.kind === 'pod' ? end.pod.ip : null,
-      port,
-    })),
+  const hops = [path, { ...path, to: `host-port:${nodeAt(now, path.address)}` }].flatMap((one) => hopsOf(one, now))
+  const translated = hops.flatMap(({ service, backends }) => [
+    ...(service?.ports ?? []).map(({ port }) => ({ address: service?.clusterIp, port })),
+    ...backends.map(({ end, port }) => ({ address: end.kind === 'pod' ? end.pod.ip : null, port })),
   ])
-  const ofHostPort = now.kube.pods
-    .filter((pod) => nodeAddress(pod.node ?? '', now) === address)
-    .flatMap(({ ip, containerPorts = [] }) =>
-      containerPorts.filter(({ hostPort }) => hostPort === port).map((one) => ({ address: ip, port: one.port })),
-    )
-  return [{ address, port }, ...ofServices, ...ofHostPort].flatMap(({ address, port }) =>
-    address === null ? [] : [{ address, port }],
-  )
+  return [path, ...translated].flatMap(({ address, port }) => (address ? { address, port } : []))
 }
 
 /** The drops of a path's packets and their answers. Other pairs are tried at the same time, and policies may forbid those. */

@@ -10,7 +10,8 @@ import { isUnderRules } from '../../cluster/policies/cilium-rules.ts'
 import { isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf } from '../../model/facts/ipv6.ts'
-import { type AnyPath, destinationOf, hopsOf, legsOf, protocolOf } from '../probes/path-ends.ts'
+import { destinationOf } from '../probes/pairs.ts'
+import { type AnyPath, hopsOf, legsOf, protocolOf } from '../probes/path-ends.ts'
 import { isDns } from '../probes/representatives.ts'
 
 export interface Intentions {

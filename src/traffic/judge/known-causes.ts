@@ -2,11 +2,9 @@
 
 import { podsBehind } from '../../access/kube/services.ts'
 import { staleOf } from '../../changes/cleanup/stale-host-ports.ts'
-import { forFirewalld } from '../../cluster/firewall/firewall.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { lostValues } from '../../cluster/values/lost-values.ts'
 import { whyNodesCutOff } from '../../cluster/values/node-addresses.ts'
-import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { TrafficPath } from '../probes/facts.ts'
 import { nodeAddress, nodeAt, podOf } from '../probes/pairs.ts'
@@ -21,7 +19,7 @@ export interface Cause {
 export type Explain = (lost: Tried) => Cause | null
 
 type NorthSouth = Pick<TrafficPath, 'kind' | 'from' | 'fromNode' | 'address' | 'port'>
-type Finder<Of = NorthSouth> = (path: Of, now: Facts, before: Facts) => Cause | null
+type Finder<Of = NorthSouth> = (path: Of, now: Facts) => Cause | null
 
 /**
  * Whether a pod sends to a node whose address a load balancer has, at a port that is not the load balancer's. A pod
@@ -58,32 +56,6 @@ const lostPortmap: Finder = ({ kind }, now) => {
   }
 }
 
-/** The firewall names the pod's former range, and not its present one. */
-const firewall: Finder = ({ kind, from, address }, now, before) => {
-  const node = now.nodes[nodeAt(now, address) ?? '']
-  const [was, is] = [podOf(before, from)?.ip, podOf(now, from)?.ip]
-  if (kind !== 'pod-to-node' || !node?.firewall || !was || !is) return null
-  const { ufw, firewalld } = node.firewall
-  const admitted = {
-    ufw:
-      ufw?.incoming === 'allow'
-        ? []
-        : (ufw?.rules ?? []).flatMap((one) =>
-            /^ALLOW/.test(one.action) && /^Anywhere/.test(one.to) ? [one.from] : [],
-          ),
-    firewalld: (firewalld ?? []).flatMap(({ target, sources }) => (target === 'ACCEPT' ? sources : [])),
-  }
-  const admits = (ranges: readonly string[], ip: string) => ranges.some((range) => isInCidr(ip, range))
-  const [name] = Object.entries(admitted).find(([, ranges]) => admits(ranges, was) && !admits(ranges, is)) ?? []
-  if (name === undefined) return null
-  const range = now.kube.cilium.config?.['cluster-pool-ipv4-cidr'] ?? 'POD-RANGE'
-  const command = name === 'ufw' ? `ufw allow from ${range}` : forFirewalld(`--zone=trusted --add-source=${range}`)
-  return {
-    says: `${name} allows the pods' former address range, and not their new one`,
-    fix: `run on these nodes: ${command}`,
-  }
-}
-
 const noReadyPod: Finder<Tried> = (path, now) => {
   const service = hopsOf(path, now).at(-1)?.service
   if (!service || Object.keys(service.selector).length === 0) return null
@@ -106,11 +78,12 @@ const dnsDenied: Finder<Tried> = (path) => {
 export const allowDns = (namespace: string): string =>
   `unless this is intended, allow UDP and TCP port 53 to the namespace kube-system in an egress policy of ${namespace}`
 
+export const allowThem =
+  'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies'
+
 const policies: Finder<Tried> = (path, now) => {
   const says = whyForbidden(path, now)
-  const fix =
-    'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies'
-  return says === null ? null : { says, fix }
+  return says === null ? null : { says, fix: allowThem }
 }
 
 function northSouthOf(path: Tried, now: Facts): NorthSouth | null {
@@ -119,13 +92,13 @@ function northSouthOf(path: Tried, now: Facts): NorthSouth | null {
 }
 
 /** @param version Cilium's, in the inventory */
-export function causesIn(version: string, before: Facts, now: Facts): Explain {
+export function causesIn(version: string, now: Facts): Explain {
   const fault = whyNodesCutOff(now, version)
   const knownFault: Finder = (path) =>
     fault && isAtTakenAddress(path, now) ? { says: fault.detail, fix: fault.fix } : null
   const first = <Of>(finders: readonly Finder<Of>[], path: Of | null) =>
-    path && finders.reduce<Cause | null>((found, finder) => found ?? finder(path, now, before), null)
+    path && finders.reduce<Cause | null>((found, finder) => found ?? finder(path, now), null)
   return (path) =>
-    first([knownFault, lostPortmap, staleRules, firewall], northSouthOf(path, now)) ??
+    first([knownFault, lostPortmap, staleRules], northSouthOf(path, now)) ??
     first([noReadyPod, dnsDenied, policies], ['large', 'tunnel', 'new-pod', 'flow'].includes(path.sort) ? null : path)
 }

@@ -2,116 +2,38 @@
 
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, type Check, firstFew } from '../../model/steps/finding.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
 import { mostExtensions } from '../probes/api-extensions.ts'
 import { exposedPortsOf, mostExposedPorts, outside } from '../probes/exposed-ports.ts'
-import { pathKinds, type TrafficPath } from '../probes/facts.ts'
+import type { TrafficPath } from '../probes/facts.ts'
 import { mostIngressRequests } from '../probes/ingresses.ts'
-import { isBroken, type Judged } from './judge.ts'
-import type { Explain } from './known-causes.ts'
-import { countOf, pathsText } from './path-text.ts'
-import { edited, forEachWhy, ifAny, intendedFindings } from './wording.ts'
+import type { Judged } from './judge.ts'
+import { pathsText } from './path-text.ts'
+import { edited, forEachWhy, ifAny } from './wording.ts'
 
 const waysCompared = about('ways-compared', 'every traffic path into and out of the cluster was compared')
 const waysTried = about('ways-tried', 'every traffic path was tested')
 const waysTriedAgain = about('ways-tried-again', 'all traffic paths that worked were tested again')
+const addressesMoved = about('addresses-moved', 'Services have moved to their new addresses')
+const fromOutside = about('reached-from-outside', 'clients outside the cluster reach the cluster')
 
 type NorthSouth = Judged<'north-south'>
 
-/** `look`: where to begin if the cause is not known. */
-export const subjects: Record<TrafficPath['kind'], { check: Check; look: string }> = {
-  'pod-to-node': {
-    check: about('way-pod-to-node', 'pods reach the nodes'),
-    look: "look at the node's firewall: it must allow the pod range",
-  },
-  'node-to-pod': {
-    check: about('way-node-to-pod', 'nodes reach the pods'),
-    look: 'on the sending node, look at the route: ip route get ADDRESS',
-  },
-  'host-port': {
-    check: about('way-host-port', 'host ports answer'),
-    look: 'see whether its pod is ready: kubectl get pods -A -o wide',
-  },
-  'node-port': {
-    check: about('way-node-port', 'NodePorts answer'),
-    look: 'see whether the Service has pods: kubectl get endpointslices -A',
-  },
-  'load-balancer': {
-    check: about('way-load-balancer', 'LoadBalancer addresses answer'),
-    look: "read the Service's events: kubectl describe service -n NAMESPACE NAME",
-  },
-  ingress: { check: about('way-ingress', 'ingresses answer'), look: "read the ingress controller's log" },
-  'aggregated-api': {
-    check: about('way-aggregated-api', 'aggregated APIs answer'),
-    look: 'read their state: kubectl get apiservices',
-  },
-  webhook: {
-    check: about('way-webhook', 'the API server reaches the admission webhooks'),
-    look: 'see whether the Service has pods: kubectl get endpointslices -A',
-  },
-}
-
-const checkOf = ([first]: readonly NorthSouth[]): Check => subjects[first?.kind ?? 'load-balancer'].check
-
-const plannedFindings = (ways: readonly NorthSouth[]): Finding[] => [
-  ...[...Map.groupBy(edited(ways, 'owner'), ({ edit }) => edit?.why).values()].flatMap((some) =>
-    intendedFindings(checkOf(some), some),
-  ),
-  ...forEachWhy(edited(ways, 'forbidden'), (why, some) =>
-    checkOf(some).warns(
-      `${why}. ${countOf(some)}: ${pathsText(some)}`,
-      'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies',
-    ),
-  ),
-  ...forEachWhy(edited(ways, 'moved'), (why) => addressesMoved.fine(`${why}, as the plan announced`)),
-]
-
-export const addressesMoved = about('addresses-moved', 'Services have moved to their new addresses')
-
-/** They fail, and no record shows that this client ever got an answer. */
-const neverWorked = ({ verdict, result }: NorthSouth): boolean => verdict === 'unknown' && result === 'silent'
-
-function findingsOfKind(kind: TrafficPath['kind'], ways: readonly NorthSouth[], explain: Explain): Finding[] {
-  const { check, look } = subjects[kind]
-  const kept = ways.filter(({ should, verdict }) => should === 'answer' && verdict === 'as-expected')
-  // A machine that reaches nothing there says nothing about what the nodes reach.
-  const failing = ways.filter((one) => neverWorked(one) && one.from !== outside)
-  const cause = failing.map(explain).find((one) => one !== null)
-  return [
-    ...ifAny(ways.some(isBroken) ? [] : kept, () => check.fine(`${kept.length} worked before, and still work`)),
-    ...ifAny(failing, () =>
-      check.unsure(
-        `${failing.length === 1 ? '1 fails, and was' : `${failing.length} fail, and were`} not seen to work before: ${pathsText(failing)}${cause ? `. ${cause.says}` : ''}`,
-        `if these paths should work, ${cause?.fix ?? look}`,
-      ),
-    ),
-  ]
-}
-
-/** What did not work before blocks nothing, and is not called fine. Ports that must stay closed: firewall-findings.ts */
-export function northSouthFindings(all: readonly NorthSouth[], explain: Explain): Finding[] {
-  const ways = all.filter(({ should }) => should !== 'stay closed')
-  const gone = ways.filter(
-    ({ should, verdict, result }) => should === 'answer' && verdict === 'unknown' && result === 'untried',
+/** Ports that must stay closed: firewall-findings.ts */
+export function northSouthFindings(ways: readonly NorthSouth[]): Finding[] {
+  const unknown = ways.filter(({ verdict }) => verdict === 'unknown')
+  const unreached = unknown.filter(
+    ({ from, should, result, outcome }) =>
+      from === outside && should === 'unknown' && (result === 'silent' || outcome === 'other'),
   )
+  const gone = unknown.filter(({ should, result }) => should === 'answer' && result === 'untried')
   return [
-    ...plannedFindings(ways),
-    ...pathKinds.flatMap((kind) =>
-      findingsOfKind(
-        kind,
-        ways.filter((one) => one.kind === kind),
-        explain,
+    ...forEachWhy(edited(ways, 'moved'), (why) => addressesMoved.fine(`${why}, as the plan announced`)),
+    ...ifAny(unreached, (some) =>
+      fromOutside.unsure(
+        `your machine does not reach ${some.length} addresses, and no record shows that it did before: ${pathsText(some)}`,
+        tryYourself,
       ),
-    ),
-    ...ifAny(
-      ways.filter(
-        (one) => one.from === outside && one.should === 'unknown' && (neverWorked(one) || one.outcome === 'other'),
-      ),
-      (some) =>
-        fromOutside.unsure(
-          `your machine does not reach ${some.length} addresses, and no record shows that it did before: ${pathsText(some)}`,
-          tryYourself,
-        ),
     ),
     ...ifAny(gone, () =>
       waysTriedAgain.warns(
@@ -122,7 +44,6 @@ export function northSouthFindings(all: readonly NorthSouth[], explain: Explain)
   ]
 }
 
-export const fromOutside = about('reached-from-outside', 'clients outside the cluster reach the cluster')
 const tryYourself = 'test these addresses from where your clients are'
 
 /** What the inventory excludes, and what is beyond the limits for large clusters. */

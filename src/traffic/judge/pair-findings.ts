@@ -6,10 +6,9 @@ import type { Finding } from '../../engine/model.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { type Path, pairText } from '../probes/pairs.ts'
 import { isBroken, type Judged } from './judge.ts'
-import { edited, forEachWhy, ifAny, intendedFindings } from './wording.ts'
+import { ifAny } from './wording.ts'
 
 const pairsHalfOpen = about('pairs-half-open', 'forbidden connections get no answer')
-const pairsNewlyDenied = about('pairs-newly-denied', 'connections that policies forbid no longer work')
 
 type Pair = Judged<'pair'>
 
@@ -27,49 +26,22 @@ export function pairFindings(pairs: readonly Pair[]): Finding[] {
   const recorded = pairs.filter(({ should }) => should !== 'unknown').length
   const worked = pairs.filter(({ should }) => should === 'answer')
   const [lost, kept] = [worked.filter(isBroken), worked.filter(({ verdict }) => verdict === 'as-expected')]
+  const opened = pairs.filter(({ should, edit }) => should === 'stay closed' && edit?.reason === 'policy-unknown')
   return [
     ...ifAny(lost.length > 0 ? [] : [kept], () =>
       pairsKept.fine(`${kept.length} of ${recorded} tested connections worked before, and still work`),
     ),
-    ...forEachWhy(edited(pairs, 'read-differently'), (why, some) =>
-      about('policies-same', 'policies allow the same connections under Cilium').warns(
-        `${some.length} connections no longer work, as the plan announced, because ${why}: ${listed(some)}`,
-        'if an application needs these connections, allow them. To see what changed under Cilium: migrate policies',
+    ...ifAny(opened, (some) =>
+      stillClosed.warns(
+        `${some.length} connections work now and failed before, and it is not known whether NetworkPolicies allow them: ${listed(some)}`,
+        'check whether a policy should forbid them',
       ),
     ),
-    ...intendedFindings(pairsKept, pairs),
-    ...ifAny(edited(pairs, 'forbidden'), (some) =>
-      pairsNewlyDenied.warns(
-        `${some.length} connections worked before, because policies were not enforced for them. NetworkPolicies forbid them: ${listed(some)}`,
-        'make sure that no application needs these connections',
-      ),
-    ),
-    ...openedPairs(pairs.filter(({ should, result }) => should === 'stay closed' && result === 'answers')),
     ...halfOpenPairs(pairs.filter(({ outcome, result }) => outcome === 'half-open' && result === 'silent')),
     ...ifAny(pairs.filter(isMissing), (some) =>
       allPairsTried.warns(
         `${some.length} connections were not tested, because one of their pods no longer exists or is not ready: ${listed(some)}`,
       ),
-    ),
-  ]
-}
-
-function openedPairs(opened: readonly Pair[]): Finding[] {
-  return [
-    ...ifAny(
-      opened.filter(({ edit }) => edit?.reason === 'policy-unknown'),
-      (some) =>
-        stillClosed.warns(
-          `${some.length} connections work now and failed before, and it is not known whether NetworkPolicies allow them: ${listed(some)}`,
-          'check whether a policy should forbid them',
-        ),
-    ),
-    ...ifAny(
-      opened.filter(({ edit }) => edit?.reason === 'allowed'),
-      (some) =>
-        about('pairs-allowed', 'connections that policies allow work').fine(
-          `${some.length} connections failed before although NetworkPolicies allow them, and work now: ${listed(some)}`,
-        ),
     ),
   ]
 }

@@ -6,7 +6,7 @@ import type { TrafficPath } from '../probes/facts.ts'
 import { destinationText, socketText } from '../probes/pairs.ts'
 import type { Judged } from './judge.ts'
 
-export const sourceText = ({ from }: Pick<TrafficPath, 'from'>): string =>
+const sourceText = ({ from }: Pick<TrafficPath, 'from'>): string =>
   from === outside ? 'your machine' : from === 'api-server' ? 'the API server' : from.replace(/^node:/, '')
 
 function outcomeText({ kind, address, outcome, status }: TrafficPath): string {
@@ -51,7 +51,7 @@ function partsOf(path: Judged): [string, string, string] {
     case 'tunnel':
       return [`large packets to ${path.toNode}`, 'lost', client]
     case 'new-pod':
-      return [destinationText(path), path.how, `a new pod on ${path.fromNode}`]
+      return [path.flow ? 'the network' : destinationText(path), path.how, `a new pod on ${path.fromNode}`]
     case 'flow':
       return [path.name, `${path.seen.reason}`, 'your pods']
   }
@@ -59,25 +59,32 @@ function partsOf(path: Judged): [string, string, string] {
 
 /** `host port of edge/gate at 192.0.2.7:443 (timeout from s1, s2)`, once for each destination and outcome. */
 export function pathLines(paths: readonly Judged[]): { line: string; paths: Judged[] }[] {
-  const isStart = (path: Judged) => path.sort === 'new-pod' && path.flow !== undefined
+  const isStart = (path: Judged) => path.sort === 'new-pod' && path.flow !== undefined && path.result !== 'untried'
   const parts = paths.map((path) => {
     const [place, how, client] = partsOf(path)
-    return { path, place: isStart(path) ? '' : place, how: path.result === 'untried' ? 'not tested' : how, client }
+    return { path, place: isStart(path) ? '' : place, how: path.result === 'untried' ? '' : how, client }
   })
   return [...Map.groupBy(parts, ({ place, how }) => `${place} ${how}`).values()].flatMap((group) =>
     group.slice(0, 1).map(({ place, how }) => {
       const clients = firstFew([...new Set(group.map(({ client }) => client))])
-      const line = place === '' ? `${clients} gets no network: ${how}` : `${place} (${how} from ${clients})`
+      const line = place === '' ? `${clients} gets no network: ${how}` : `${place} (${how && `${how} `}from ${clients})`
       return { line, paths: group.map(({ path }) => path) }
     }),
   )
 }
 
-export const pathsText = (paths: readonly Judged[]): string => firstFew(pathLines(paths).map(({ line }) => line))
+export const pathsText = (paths: readonly Judged[], most?: number): string =>
+  firstFew(
+    pathLines(paths).map(({ line }) => line),
+    most,
+  )
 
 /** The sizes of a datagram are one path for people, and so are two probes of one pair. */
+export const numberOf = (paths: readonly Judged[]): number =>
+  new Set(paths.map((path) => `${partsOf(path)[0]} ${partsOf(path)[2]}`)).size
+
 export function countOf(paths: readonly Judged[]): string {
-  const { size } = new Set(paths.map((path) => `${partsOf(path)[0]} ${partsOf(path)[2]}`))
+  const size = numberOf(paths)
   if (paths.some(({ sort }) => ['policy', 'dns', 'host-port', 'large', 'new-pod'].includes(sort)))
     return size === 1 ? '1 path fails' : `${size} paths fail`
   return `${size} worked before and ${size === 1 ? 'does' : 'do'} not work now`

@@ -8,25 +8,22 @@ import { about, firstFew } from '../../model/steps/finding.ts'
 import { pairAllowed } from '../probes/pair-policies.ts'
 import { pair, pairText, podOf } from '../probes/pairs.ts'
 import { isDns, mayBeSource } from '../probes/representatives.ts'
-import { isBroken, type Judged, ofSort } from './judge.ts'
+import type { Judged } from './judge.ts'
 import { allowDns } from './known-causes.ts'
 import { halfOpenPairs } from './pair-findings.ts'
-import { pathsText } from './path-text.ts'
-import { ifAny, intendedFindings } from './wording.ts'
+import { ifAny } from './wording.ts'
 
 const policiesEnforced = about('policies-enforced', 'NetworkPolicies are enforced')
 
-export const allowedWork = about('pairs-allowed', 'connections that policies allow work')
 export const dnsAnswers = about('dns', 'the cluster DNS answers pods of every namespace')
-export const hostPorts = about('host-ports', 'host ports forward to their pods')
 const denyingHolds = about('pairs-denied', 'connections that policies deny are blocked')
 
 const isJudged = ({ verdict, result }: Judged): boolean => verdict !== 'as-planned' && result !== 'untried'
 
 export function dnsFindings(asked: readonly Judged<'dns'>[]): Finding[] {
-  const tried = asked.filter(isJudged)
-  const byNamespace = Map.groupBy(tried, ({ from }) => from.split('/')[0] ?? '')
-  const findings = [...byNamespace].flatMap(([namespace, pods]) =>
+  if (asked.length === 0)
+    return [dnsAnswers.unsure('DNS was not tested, because the cluster has no pod that could ask it')]
+  return [...Map.groupBy(asked.filter(isJudged), ({ from }) => from.split('/')[0] ?? '')].flatMap(([namespace, pods]) =>
     ifAny(
       pods.filter(({ result, allowed, verdict }) => result === 'silent' && !allowed && verdict !== 'broken'),
       (some) =>
@@ -36,12 +33,6 @@ export function dnsFindings(asked: readonly Judged<'dns'>[]): Finding[] {
         ),
     ),
   )
-  if (asked.length === 0)
-    return [dnsAnswers.unsure('DNS was not tested, because the cluster has no pod that could ask it')]
-  if (tried.length === 0 || tried.some(({ result }) => result === 'silent')) return findings
-  return [
-    dnsAnswers.fine(`${tried.length} pods in ${byNamespace.size} namespaces sent a DNS query, and all got an answer`),
-  ]
 }
 
 /** On flannel, nothing is probed by what policies allow. So without a record, the pairs that ask the DNS stand in for that. */
@@ -66,42 +57,12 @@ export function askerAwaited(facts: Facts): Finding[] {
     : dnsFindings([])
 }
 
-/** Host ports must answer from another node if their pods answer there by their own address. */
-export function hostPortFindings(all: readonly Judged<'host-port'>[]): Finding[] {
-  const tried = all.filter(isJudged)
-  const unknown = tried.filter(
-    ({ verdict, allowed, should }) => verdict === 'unknown' && allowed && should === 'unknown',
-  )
-  if (unknown.length > 0)
-    return [
-      hostPorts.unsure(
-        `these host ports cannot be judged, because their pods do not answer either: ${pathsText(unknown)}`,
-      ),
-    ]
-  const answering = tried.filter(({ result }) => result === 'answers')
-  return ifAny(tried.some(isBroken) ? [] : answering, ({ length }) =>
-    hostPorts.fine(`${length} of ${tried.length} host ports were tested from another node: all answer`),
-  )
-}
-
-/**
- * The pairs that must connect exactly if NetworkPolicies allow them.
- * @param all those of DNS and host ports too, whose intended losses it names
- */
-export function policyFindings(all: readonly Judged<'policy' | 'dns' | 'host-port'>[]): Finding[] {
-  const pairs = ofSort(all, 'policy')
-  const { answer: allowed = [], 'stay closed': denied = [] } = Object.groupBy(
-    pairs.filter(isJudged),
-    (one) => one.should,
-  )
-  const ifAllHold = (some: readonly Judged[]) => (some.every(({ verdict }) => verdict === 'as-expected') ? some : [])
+/** The pairs that must connect exactly if NetworkPolicies allow them. */
+export function policyFindings(pairs: readonly Judged<'policy'>[]): Finding[] {
+  const denied = pairs.filter((one) => isJudged(one) && one.should === 'stay closed')
   return [
-    ...intendedFindings(allowedWork, all),
-    ...ifAny(ifAllHold(denied), ({ length }) =>
+    ...ifAny(denied.every(({ verdict }) => verdict === 'as-expected') ? denied : [], ({ length }) =>
       denyingHolds.fine(`${length} denied connections were tested, and all are blocked`),
-    ),
-    ...ifAny(ifAllHold(allowed), ({ length }) =>
-      allowedWork.fine(`${length} allowed connections were tested, and all work`),
     ),
     ...ifAny(
       pairs.filter(({ edit }) => edit?.reason === 'policy-unknown'),

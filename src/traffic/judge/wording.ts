@@ -1,15 +1,8 @@
 /** What the findings about all sorts of paths have in common. They put verdicts into words, and decide none. Pure. */
 import type { Finding } from '../../engine/model.ts'
 import { howToAccept } from '../../model/facts/accepted.ts'
-import { type About, firstFew } from '../../model/steps/finding.ts'
 import type { Judged } from './judge.ts'
 import type { Edit } from './verdict.ts'
-
-/** A finding shows only three names, and a loss for clients outside the cluster matters most. */
-function outsideFirst(paths: readonly { name: string }[]): string[] {
-  const isOutside = (name: string) => Number(name.startsWith('outside '))
-  return [...new Set(paths.map(({ name }) => name))].toSorted((a, b) => isOutside(b) - isOutside(a))
-}
 
 /** Those that were meant to answer, and have this edit. */
 export const edited = <One extends Judged>(paths: readonly One[], reason: Edit['reason']): One[] =>
@@ -24,12 +17,6 @@ export const forEachWhy = <One extends Judged>(
   paths: readonly One[],
   finding: (why: string, some: readonly One[]) => Finding,
 ): Finding[] => [...Map.groupBy(paths, ({ edit }) => edit?.why ?? '')].map(([why, some]) => finding(why, some))
-
-/** Of the losses that the owner meant. */
-export const intendedFindings = (check: About, paths: readonly Judged[]): Finding[] =>
-  forEachWhy(edited(paths, 'owner'), (why, some) =>
-    check.warns(`no answer on these connections: ${firstFew(outsideFirst(some))}. ${why}`),
-  )
 
 /** Of more clients, all are suggested. */
 const namedClients = 3

@@ -21,7 +21,7 @@ const largeTimeoutMs = 30_000
 export const hasPassed = ({ results }: LargePath): boolean => results.some(({ result }) => result === 'passed')
 
 /** Results by the id of a target. */
-async function sendLarge(nodes: Nodes, facts: Facts, all: ReadonlyMap<string, readonly Target[]>) {
+export async function sendLarge(nodes: Nodes, facts: Facts, all: ReadonlyMap<string, readonly Target[]>) {
   const found = new Map<string, LargeResult>()
   async function sendFrom([node, targets]: [string, readonly Target[]]): Promise<void> {
     const how = { mode: 'read', timeoutMs: largeTimeoutMs * probePaceOf(facts, node) } as const

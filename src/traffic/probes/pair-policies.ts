@@ -9,7 +9,7 @@ import { ciliumOf, type Enforcer, kubeRouter } from '../../cluster/policies/enfo
 import { type End, evaluatorOf, type Flow, policyVerdict, type Verdict } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf } from '../../model/facts/ipv6.ts'
-import { type Judged, nodeAddress, type Pair, type Path, podOf, withoutQuestion } from './pairs.ts'
+import { type Judged, nodeAddress, type Pair, type Path, podOf, serviceCalled } from './pairs.ts'
 
 /** One flow for each pod that may answer a pair. Empty: an end does not exist, or is external. */
 export function flowsOf(both: Facts, pair: Path): Flow[] {
@@ -92,13 +92,10 @@ function podEnd(facts: Facts, name: string): End | null {
 }
 
 function destinationsOf(facts: Facts, to: string, port: number): Backend[] {
-  const [, scheme, name = ''] = /^(service|dns):(.*)$/.exec(withoutQuestion(to)) ?? []
-  if (scheme === undefined) {
-    const end = podEnd(facts, to)
-    return end ? [{ end, port }] : []
-  }
-  const service = facts.kube.services.find((one) => namespacedName(one) === name)
-  const protocol = scheme === 'dns' ? 'UDP' : 'TCP'
+  const end = podEnd(facts, to)
+  if (end) return [{ end, port }]
+  const service = serviceCalled(facts, { to })
+  const protocol = to.startsWith('dns:') ? 'UDP' : 'TCP'
   const servicePort = service?.ports.find((one) => one.port === port && one.protocol === protocol)
   return service && servicePort ? backendsOf(service, servicePort, facts) : []
 }

@@ -94,19 +94,10 @@ export function locate(pairs: readonly Judged[], facts: Facts): Map<string, Targ
   const targets = new Map<string, Target[]>(Object.keys(facts.nodes).map((name) => [name, []]))
   // Many pairs have the same destination, and each look at one goes through all pods.
   const destinations = new Map<string, { isExcluded: boolean; isWary: boolean }>()
-  const about = (to: string, port: number) => {
-    const key = `${port} ${to}`
-    const found = destinations.get(key) ?? {
-      isExcluded: isExcluded(facts, { to, port }),
-      isWary: isWary(facts, { to, port }),
-    }
-    destinations.set(key, found)
-    return found
-  }
   for (const one of pairs) {
     const { id, from, to, port, kind, allowed, ipv6 } = one
     const source = sourceOf(from, facts, pods)
-    const [scheme, name] = split(to)
+    const { scheme, name } = destinationOf(one)
     const address =
       scheme === 'external' || scheme === 'load-balancer'
         ? name
@@ -118,7 +109,10 @@ export function locate(pairs: readonly Judged[], facts: Facts): Map<string, Targ
             ? nodeAddress(name, inFamilyOf(facts, one))
             : services.get(name)?.[ipv6 ? 'clusterIp6' : 'clusterIp']
     if (!source || !address) continue
-    const destination = about(to, port)
+    const destination = destinations.getOrInsertComputed(`${port} ${to}`, () => ({
+      isExcluded: isExcluded(facts, one),
+      isWary: isWary(facts, one),
+    }))
     if (isExcludedStop(facts, { namespace: pods.get(from)?.namespace ?? '' }) || destination.isExcluded) continue
     const ofTcp = kind === 'tcp' && allowed === false ? 'forbidden' : destination.isWary ? 'wary' : kind
     const asked = kind === 'dns' ? (`dns:${questionOf(to, facts)}` as const) : ofTcp
@@ -128,13 +122,19 @@ export function locate(pairs: readonly Judged[], facts: Facts): Map<string, Targ
   return targets
 }
 
-function split(to: string): [scheme: string, name: string] {
-  const match = /^(service|dns|node|host-port|node-port|load-balancer|external):(.*)$/.exec(withoutQuestion(to))
-  return [match?.[1] ?? 'pod', match?.[2] ?? to]
+/** Without what follows an `@`. */
+export function destinationOf({ to }: Pick<Path, 'to'>): { scheme: string; name: string } {
+  const [, scheme = 'pod', name = to] = /^([a-z-]+):([^@]*)/.exec(to) ?? []
+  return { scheme, name }
 }
 
-/** A DNS destination without the name to ask for. */
-export const withoutQuestion = (to: string): string => (to.startsWith('dns:') ? (to.split('@', 1)[0] ?? to) : to)
+/** The Service that a path calls at its ClusterIP. */
+export function serviceCalled({ kube }: Facts, path: Pick<Path, 'to'>) {
+  const { scheme, name } = destinationOf(path)
+  return scheme === 'service' || scheme === 'dns'
+    ? kube.services.find((one) => namespacedName(one) === name)
+    : undefined
+}
 
 /** The full DNS name to ask for. */
 function questionOf(to: string, { nodes }: Facts): string {

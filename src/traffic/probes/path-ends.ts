@@ -9,7 +9,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { outside } from './exposed-ports.ts'
 import type { TrafficPath } from './facts.ts'
 import { apiBackends, type Backend, backendsOf, nodeEnd, sourceOf } from './pair-policies.ts'
-import { nodeAt, type Path, podOf } from './pairs.ts'
+import { destinationOf, nodeAt, type Path, podOf } from './pairs.ts'
 
 type Service = Facts['kube']['services'][number]
 
@@ -20,9 +20,10 @@ export type AnyPath = Path &
 export const protocolOf = ({ to, sentBytes }: AnyPath): 'TCP' | 'UDP' =>
   sentBytes !== undefined || to.startsWith('dns:') ? 'UDP' : 'TCP'
 
-export function destinationOf({ to }: AnyPath): { scheme: string; name: string } {
-  const [, scheme = 'pod', name = to] = /^([a-z-]+):([^@]*)/.exec(to) ?? []
-  return { scheme, name }
+/** Of a pod of ServiceLB, as `namespace/name`. */
+export function serviceOfPod({ labels }: KubePod): string | undefined {
+  const label = (key: string) => labels[`svccontroller.k3s.cattle.io/${key}`]
+  return label('svcname') && `${label('svcnamespace')}/${label('svcname')}`
 }
 
 /** Who gets a connection. A proxy passes it on to the next hop. */
@@ -48,14 +49,13 @@ export function hopsOf(path: AnyPath, facts: Facts): Hop[] {
     }
     return []
   }
-  const named = (wanted: string) => ofService((service, one) => namespacedName(service) === wanted && one.port === port)
+  const named = (wanted?: string) =>
+    ofService((service, one) => namespacedName(service) === wanted && one.port === port)
   const at = (address: string) =>
     ofService(({ addresses = [] }, one) => addresses.includes(address) && one.port === port)
   function ofPod(pod: KubePod | undefined, own: number): Hop[] {
     if (pod === undefined) return []
-    const label = (key: string) => pod.labels[`svccontroller.k3s.cattle.io/${key}`]
-    const ofServiceLb = label('svcname') ? named(`${label('svcnamespace')}/${label('svcname')}`) : []
-    return [{ backends: [{ end: { kind: 'pod', pod }, port: own }] }, ...ofServiceLb]
+    return [{ backends: [{ end: { kind: 'pod', pod }, port: own }] }, ...named(serviceOfPod(pod))]
   }
 
   switch (scheme) {

@@ -66,9 +66,7 @@ test('while the tunnels are still on their port, the repair is to name it again'
 
 test('a dead host port is blamed on the values', () => {
   const path = { sort: 'north-south', kind: 'host-port', from: 'node:a1', address: '192.168.77.11', port: 9100 }
-  expect(causesIn(inventory.cilium.version, moved(), withThreeValues())(path)?.says).toContain(
-    'has lost cni.chainingMode',
-  )
+  expect(causesIn(inventory.cilium.version, withThreeValues())(path)?.says).toContain('has lost cni.chainingMode')
 })
 
 test('diagnose names the values, and not the rules that their loss leaves behind', () => {

@@ -86,7 +86,7 @@ describe('traffic paths', () => {
     const found = verify(defaultK3s(), withPaths(defaultK3s(), is('pod-to-node')))
     expect(found.filter(isBlocking)).toEqual([])
     expect(found.map(({ detail }) => detail).join()).toMatch(
-      /kubelet of s1.*an earlier release of migrate recorded the state/,
+      /an earlier release of migrate recorded the state.*not seen to work before: kubelet of s1/,
     )
   })
 
@@ -131,22 +131,6 @@ describe('the cause', () => {
       ({ port }) => port === 80,
     )
     expect(notFine(before, now)).toMatchObject([{ level: 'blocks', detail: expect.stringContaining('is gone') }])
-  })
-
-  test('is a firewall that admits only the former range', () => {
-    const now = changed(({ nodes, kube }) => {
-      const rules = [{ to: 'Anywhere', action: 'ALLOW IN', from: '10.42.0.0/16' }]
-      for (const node of Object.values(nodes))
-        node.firewall = { ufw: { incoming: 'deny', rules }, firewalld: null, silent: [] }
-      for (const pod of kube.pods) pod.ip = '10.52.0.7'
-      kube.cilium.config = { 'cluster-pool-ipv4-cidr': '10.52.0.0/16' }
-    }, is('pod-to-node'))
-    expect(notFine(before, now)).toMatchObject([
-      {
-        level: 'blocks',
-        fix: expect.stringContaining('on these nodes: ufw allow from 10.52.0.0/16. To accept the loss of'),
-      },
-    ])
   })
 
   test("is a policy that lets a pod reach the pod behind a host port, and not the node's address", () => {

@@ -58,11 +58,11 @@ describe('connectivity before and now', () => {
   const allow = [{ podSelector: {}, ingress: [{ from: [{ podSelector: {} }] }] }]
 
   test.each([
-    ['forbid it', forbid, 'blocks'],
-    ['allow it', allow, 'fine'],
-    ['do not select it', [], 'fine'],
-  ] as const)('a pair that connects only now, although policies %s', (_, specs, level) => {
-    expect(levels(underPolicies('refused', specs), underPolicies('ok', specs)).toSorted()).toEqual([level, 'fine'])
+    ['forbid it', forbid, ['blocks', 'fine']],
+    ['allow it', allow, ['fine']],
+    ['do not select it', [], ['fine']],
+  ] as const)('a pair that connects only now, although policies %s', (_, specs, expected) => {
+    expect(levels(underPolicies('refused', specs), underPolicies('ok', specs)).toSorted()).toEqual(expected)
   })
 
   test.each([
@@ -78,7 +78,7 @@ describe('connectivity before and now', () => {
     const found = pairsKept(underPolicies('ok', byRange), underPolicies('timeout', byRange))
     expect(found.map(({ level }) => level)).toEqual(['fine', 'warns'])
     expect(found[1]?.detail).toBe(
-      '1 connections no longer work, as the plan announced, because Cilium reads shop/p0 differently: shop/web-0 -> shop/web-1:8080',
+      'Cilium reads shop/p0 differently, as the plan announced. No answer now: shop/web-1:8080 (timeout from shop/web-0)',
     )
   })
 
@@ -90,7 +90,7 @@ describe('connectivity before and now', () => {
       Object.assign(now.kube.cilium, { config, chart: { version: '1.20.0', values: '' } })
       return now
     }
-    expect(levels(underPolicies('refused', byRange), matchingPods('ok', byRange))).toEqual(['fine', 'fine'])
+    expect(levels(underPolicies('refused', byRange), matchingPods('ok', byRange))).toEqual(['fine'])
     // The new policy allows the pair, so it does not excuse its loss.
     expect(levels(underPolicies('ok', []), matchingPods('timeout', byRange))).toEqual(['blocks'])
   })

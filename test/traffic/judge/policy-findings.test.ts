@@ -32,7 +32,7 @@ describe('NetworkPolicies', () => {
   test('are fine if allowed pairs connect and denied ones do not', () => {
     expect(policiesEnforced([allowed, denied], 0)).toEqual([
       expect.objectContaining({ level: 'fine', detail: '1 denied connections were tested, and all are blocked' }),
-      expect.objectContaining({ level: 'fine', detail: '1 allowed connections were tested, and all work' }),
+      expect.objectContaining({ level: 'fine', detail: 'paths that were tested, and answer: 1' }),
     ])
   })
 
@@ -93,7 +93,7 @@ describe('the cluster DNS', () => {
     expect(dnsAnswered([shop, tried('pay/cli', dns, true, ['ok'])], null)).toEqual([
       expect.objectContaining({
         level: 'fine',
-        detail: '2 pods in 2 namespaces sent a DNS query, and all got an answer',
+        detail: 'paths that were tested, and answer: 2',
       }),
     ])
   })
@@ -162,7 +162,7 @@ describe('host ports', () => {
   test('block if they do not answer although the pod does', () => {
     expect(found('ok', true)).toMatchObject({
       level: 'fine',
-      detail: '1 of 1 host ports were tested from another node: all answer',
+      detail: 'paths that were tested, and answer: 1',
     })
     expect(found('timeout', true)).toMatchObject({
       level: 'blocks',
@@ -185,7 +185,7 @@ describe('large packets', () => {
 
   test('block if no pair in a direction passes and one is stuck', () => {
     expect(largePacketsCross([path('s1', 's2', 'unknown', 'passed'), path('s2', 's1', 'stuck', 'passed')])).toEqual([
-      expect.objectContaining({ level: 'fine', detail: 'they arrived in all 2 directions between nodes' }),
+      expect.objectContaining({ level: 'fine', detail: 'paths that were tested, and answer: 2' }),
     ])
     expect(largePacketsCross([path('s1', 's2', 'passed'), path('s2', 's1', 'stuck', 'unknown')])[0]).toMatchObject({
       level: 'blocks',
@@ -197,7 +197,7 @@ describe('large packets', () => {
     expect(largePacketsCross([path('s1', 's2'), path('s2', 's1', 'unknown')])).toEqual([
       expect.objectContaining({
         level: 'unknown',
-        detail: expect.stringMatching(/^large packets were not tested in 2 of 2 directions.*: s1 -> s2, s2 -> s1/),
+        detail: expect.stringMatching(/^some paths were not tested.*: large packets to s2 \(from s1\) and 1 more$/),
       }),
     ])
   })

@@ -77,9 +77,10 @@ describe('datagrams', () => {
     expect(datagramsKept(now, now)).toMatchObject([
       {
         level: 'fine',
-        detail: `datagrams of 32, 1422, 1440, 1472, 4000 bytes arrived on ${now.datagrams.length} paths`,
+        detail: expect.stringMatching(/^paths that were tested, and answer: /),
       },
     ])
+    expect(now.datagrams.map(({ arrivedBytes }) => arrivedBytes)).toContainEqual([32, 1422, 1440, 1472, 4000])
     // InDatagrams and NoPorts.
     expect(await sh('dns', 'grep ^Udp: /proc/net/snmp | tail -n 1')).toMatch(/^Udp: 0 0 /)
     expect(await sh('s1', 'ip route get 192.168.77.14')).not.toContain('mtu')

@@ -53,17 +53,17 @@ test('an address that answered before and does not now blocks; one that never an
   // No pod is behind the Service, which explains its NodePorts. The host port has a ready pod.
   const neverReached = { level: 'unknown', atWorst: 'warns', detail: expect.stringContaining('not reach 1 addresses') }
   expect(entrancesKept(tried('open', 'open'), tried('open', 'open'))).toMatchObject([
-    { level: 'fine', title: 'NodePorts answer' },
-    { level: 'fine', title: 'LoadBalancer addresses answer' },
     neverReached,
+    { level: 'fine', title: 'LoadBalancer addresses answer' },
+    { level: 'fine', title: 'NodePorts answer' },
   ])
   expect(entrancesKept(tried('open', 'open'), tried('open', 'refused'))).toMatchObject([
     {
       level: 'blocks',
       detail: expect.stringMatching(/NodePort of shop\/web at .*:30080 \(refused from your machine\)/),
     },
-    { level: 'fine', title: 'LoadBalancer addresses answer' },
     neverReached,
+    { level: 'fine', title: 'LoadBalancer addresses answer' },
   ])
   expect(entrancesKept(tried(), tried())).toMatchObject([{ level: 'unknown', atWorst: 'warns' }])
   expect(entrancesKept(null, tried())).toMatchObject([{ level: 'unknown', atWorst: 'warns' }])
@@ -114,7 +114,7 @@ test('addresses beyond the limit are not called fine', async () => {
   const tried = { ...facts, entrances: await readExposedPorts(facts, async () => 'open') }
   expect(tried.entrances).toHaveLength(128)
   expect(tried.entrances.map(({ what }) => what)).toContain('host port of edge/gate')
-  expect(entrancesKept(tried, tried).at(-1)).toMatchObject({
+  expect(entrancesKept(tried, tried).find(({ id }) => id === 'ways-tried')).toMatchObject({
     level: 'unknown',
     atWorst: 'warns',
     detail: `${exposedPortsOf(facts).length - 128} more addresses were not tested, because migrate tests at most 128`,

@@ -5,7 +5,7 @@ import { flowNameOf } from '../../../cluster/pods/workload.ts'
 import type { Facts } from '../../../model/facts/facts.ts'
 import type { AttemptClass } from '../../../traffic/probes/attempts.ts'
 import { flowsOf } from '../../../traffic/probes/pair-policies.ts'
-import { podOf, withoutQuestion } from '../../../traffic/probes/pairs.ts'
+import { destinationOf, podOf, serviceCalled } from '../../../traffic/probes/pairs.ts'
 import type { Evidence, FreshPod, Series } from '../evidence.ts'
 import { behind, intentFinder } from './ends.ts'
 import { workloadName } from './pod-lives.ts'
@@ -25,10 +25,10 @@ export function workloadOfPod(facts: Facts, name: string): string {
   return pod ? workloadName(pod) : flowNameOf({ namespace, name: own })
 }
 
-function endName(facts: Facts, end: string): string {
-  const [, scheme, name = ''] = /^([a-z-]+):(.*)$/.exec(end) ?? []
-  if (scheme === undefined) return workloadOfPod(facts, end)
-  return scheme === 'external' ? name : `node ${name}`
+function endName(facts: Facts, to: string): string {
+  const { scheme, name } = destinationOf({ to })
+  if (scheme === 'pod') return workloadOfPod(facts, name)
+  return scheme === 'external' ? name : `${scheme === 'service' || scheme === 'dns' ? 'service' : 'node'} ${name}`
 }
 
 const nothingKnown = {
@@ -42,11 +42,9 @@ const nothingKnown = {
 } as const
 
 function serverOf(facts: Facts, { to, port, kind }: Series) {
-  const name = /^(?:service|dns):(.*)$/.exec(withoutQuestion(to))?.[1]
-  if (name === undefined) return { server: endName(facts, to), port }
-  const service = facts.kube.services.find((one) => namespacedName(one) === name)
+  const service = serviceCalled(facts, { to })
   const own = service?.ports.find((one) => one.port === port && one.protocol === (kind === 'dns' ? 'UDP' : 'TCP'))
-  return service ? behind(facts, service, own, port).named : { server: `service ${name}`, port }
+  return service ? behind(facts, service, own, port).named : { server: endName(facts, to), port }
 }
 
 function ofSeries(facts: Facts, series: Series, meantBy: ReturnType<typeof intentFinder>): Connection[] {
