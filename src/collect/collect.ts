@@ -113,8 +113,7 @@ function checked(name: NodeFamily, about: About, parse: () => unknown): [NodeFam
 interface CollectOptions extends Pick<About, 'sandboxes'> {
   /** The node's address in the inventory. */
   address: string
-  /** The names of all nodes. Each is resolved on this node. */
-  nodeNames: readonly string[]
+
   clock: Clock
   /** Also the rules and ipset members that every node has for each pod of the cluster. */
   wholeRules?: boolean
@@ -137,7 +136,7 @@ export async function collect<F extends NodeFamily>(
   const text = `${options.wholeRules ? 'whole_rules_wanted=1\n' : ''}${collectScript([...partly, ...wanted])}`
   const sentMs = clock.nowMs()
   const { stdout } = await mustRun(node, {
-    ...script('facts', text, [...known, ...options.nodeNames]),
+    ...script('facts', text, known),
     mode: 'read',
     timeoutMs: silenceMs,
     progress,

@@ -77,7 +77,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
     if (families.length === 0 && before) return before
     const wanted = before ? families.filter(isNodeFamily) : nodeFamilies
     const update = before && { parts: families.filter(isNodePart), of: before }
-    const options = { address, nodeNames, clock: sources.clock, sandboxes: lastSandboxes.get(name), update, wholeRules }
+    const options = { address, clock: sources.clock, sandboxes: lastSandboxes.get(name), update, wholeRules }
     const { clockOffsetMs, ...read } = await collect(sources.nodes.get(name), wanted, options)
     if (read.sandboxes) lastSandboxes.set(name, read.sandboxes)
     const masked = shown(read)

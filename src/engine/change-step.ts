@@ -14,7 +14,7 @@ import {
   undoNote,
 } from './model.ts'
 import { nextCommandText, rollbackCommand } from './next-commands.ts'
-import { factsSoFar, lockTargets, refuseObstacle, type Session, stopRun } from './session.ts'
+import { factsSoFar, lockTargets, type NextChange, refuseObstacle, type Session, stopRun } from './session.ts'
 import { nextTaskId, notUndone, type TaskState } from './state.ts'
 import { endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
 import { wavesOf } from './waves.ts'
@@ -268,8 +268,22 @@ async function verifyFoundDone<Facts, World>(
   await endOnTrouble(session, step.id, planned.title, [{ target, trouble }])
 }
 
-/** The rules ran when the task began, and a new look takes about as long. */
-const justNowMs = 1_000
+/** A new look at the cluster would take about as long. The first one was just before the task. */
+const justNowMs = 2_000
+
+function withRules<Facts, World>(
+  { context, state }: Session<Facts, World>,
+  next: NextChange,
+  task: TaskContext,
+): TaskContext {
+  let checkedMs = context.clock.nowMs()
+  async function checkRules(): Promise<void> {
+    if (context.clock.nowMs() - checkedMs <= justNowMs) return
+    await context.checkStep?.(state(), next, task)
+    checkedMs = context.clock.nowMs()
+  }
+  return { ...task, checkRules }
+}
 
 /** Intent, apply, verify, done. Returns what went wrong, after it was written to the journal. */
 export async function makeChange<Facts, World>(
@@ -287,13 +301,10 @@ export async function makeChange<Facts, World>(
   const { summary } = operation.render(change)
   const startedMs = context.clock.nowMs()
   context.emit({ kind: 'task-started', ...about, summary, timeoutMs })
-  const trouble = await runTask(session, { ...about, timeoutMs, wave }, async (task) => {
-    const checkRules = async () => {
-      if (context.clock.nowMs() - startedMs > justNowMs)
-        await context.checkStep?.(session.state(), { stepId: step.id, targets: [target], isInDoubt: false }, task)
-    }
+  const trouble = await runTask(session, { ...about, timeoutMs, wave }, async (given) => {
+    const task = withRules(session, { stepId: step.id, targets: [target], isInDoubt: false }, given)
     faultPoint('task.beforeApply', step.id)
-    await operation.apply(context.world, target, change, { ...task, checkRules })
+    await operation.apply(context.world, target, change, task)
     faultPoint('task.afterApply', step.id)
     await verify(session, step, job, task)
   })

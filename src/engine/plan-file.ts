@@ -78,5 +78,3 @@ export function parsePlanFile(path: string, bytes: Uint8Array): PlanFile {
   }
   return { plan, facts }
 }
-
-export { planSchema }

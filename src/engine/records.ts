@@ -123,5 +123,3 @@ export const entrySchema = z.compile(
     recordSchema.options.map((record) => record.extend(envelope)) as unknown as typeof recordSchema.options,
   ),
 ) as unknown as z.ZodType<JournalEntry>
-
-export { parsedJson }

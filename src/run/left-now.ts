@@ -72,10 +72,7 @@ export async function readLeft(
 ): Promise<LeftNow> {
   const orNull = <T>(reading: Promise<T>) => unlessAborted(over, reading, () => null).catch(nullIfFailed)
   const readNode = async (name: string) =>
-    [
-      name,
-      await orNull(collect(nodes.get(name), ['guards'], { address: name, nodeNames: [], clock: systemClock })),
-    ] as const
+    [name, await orNull(collect(nodes.get(name), ['guards'], { address: name, clock: systemClock }))] as const
   const [api, read] = await Promise.all([orNull(readKube(kube)), Promise.all(nodes.names.map(readNode))])
   return {
     left: leftByRun({

@@ -11,7 +11,7 @@ vi.setConfig({ testTimeout: 60_000 })
 
 const recorded = (path: string) => readFileSync(new URL(`../fixtures/${path}`, import.meta.url), 'utf8')
 const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
-const options = { address: '10.99.0.11', nodeNames: ['localhost', 'nosuch.invalid'], clock }
+const options = { address: '10.99.0.11', clock }
 
 const id = (digit: string) => digit.repeat(64)
 const pod = (digit: string, name: string, state = 'SANDBOX_READY') => ({
@@ -287,7 +287,6 @@ describe('a server', () => {
       uplink: { name: 'eth0', mtu: 1500, address: '10.99.0.11' },
       commands: { sh: true, ip: true },
       services: { ufw: 'inactive' },
-      resolves: { localhost: expect.stringMatching(/^(127\.0\.0\.1|::1)$/), 'nosuch.invalid': null },
     })
     // It is the same clock, so the offset is 0, also on a slow machine.
     expect(facts.host.clockOffsetMs).toBe(0)

@@ -5,7 +5,7 @@ import { collect } from '../../src/collect/collect.ts'
 import { framed } from './sections.ts'
 
 const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
-const options = { address: '10.99.0.11', nodeNames: ['localhost', 'nosuch.invalid'], clock }
+const options = { address: '10.99.0.11', clock }
 
 const packed = (answer: string) => gzipSync(Buffer.from(answer, 'base64')).toString('base64')
 const twice = framed(Array(2).fill(['a', '']))

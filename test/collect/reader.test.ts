@@ -23,8 +23,7 @@ const said: Readonly<Record<string, string>> = {
     frame('host.disks', '') +
     frame('host.addresses', '[]') +
     frame('host.commands', '') +
-    frame('host.services', '') +
-    frame('host.resolves', ''),
+    frame('host.services', ''),
   'unit.name': frame('unit.name', 'k3s-agent.service') + frame('unit.show', show),
   'k3s.unit':
     frame('k3s.unit', 'k3s-agent.service') +
@@ -43,11 +42,7 @@ const said: Readonly<Record<string, string>> = {
   'cni.list': frame('cni.list', '') + frame('cni.digests', '') + frame('cni.texts', ''),
   'sandboxes.list': frame('sandboxes.list', '', 1),
   'images.list': frame('images.list', '', 1),
-  'kernel.arch':
-    frame('kernel.arch', 'x86_64') +
-    frame('kernel.filesystems', '') +
-    frame('kernel.mounts', '') +
-    frame('kernel.sysctls', ''),
+  'kernel.arch': frame('kernel.arch', 'x86_64') + frame('kernel.mounts', '') + frame('kernel.sysctls', ''),
   'upkeep.units': frame('upkeep.units', '', 3),
   'guards.runs': frame('guards.runs', ''),
 }

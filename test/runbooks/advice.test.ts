@@ -184,11 +184,6 @@ const ofTheNetwork: Case[] = [
     tunnel,
   ],
   [
-    'two addresses and no node-ip',
-    'k3s-node-address',
-    on('a1', ({ network }) => network.links[0]?.addresses.push('192.168.77.99/24')),
-  ],
-  [
     'another first address and no node-ip',
     'k3s-node-address',
     on('a1', ({ network }) => {

@@ -3,7 +3,7 @@ import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { serviceLbBypassed } from '../../src/moves/preflight/local-addresses.ts'
 import { stagesOf } from '../../src/moves/stages/stages.ts'
-import { type Change, noKubeProxy, onCilium, onFlannel, only, tailscale, told, wanting } from '../support/hosts.ts'
+import { type Change, noKubeProxy, onCilium, onFlannel, only, told, wanting } from '../support/hosts.ts'
 import { stagesFit } from '../support/stage-rules.ts'
 import { flag, obstacles, type Pod, pod, policy } from './spoiled.ts'
 
@@ -62,10 +62,8 @@ describe.each(ways)('%s', (_, said) => {
     expect(said(ports, [usual, nodePorts(narrow)])).toEqual([])
   })
 
-  test('a plain cluster gets two warnings', () => {
-    expect(said(limits, [])).toEqual(
-      matching(/^warns: iptables masq/, /^warns: .*can't see whether.*lbExternalClusterIP/),
-    )
+  test('a plain cluster gets one warning', () => {
+    expect(said(limits, [])).toEqual(matching(/^warns: .*can't see whether.*lbExternalClusterIP/))
   })
 
   test('a host port among the NodePorts blocks', () => {
@@ -263,7 +261,6 @@ test.each<[string, object, Change, (facts: Facts) => void, RegExp | null]>([
     nothing,
     /^warns: .*of s2 can't close/,
   ],
-  ['XDP on two devices', { loadBalancer: { acceleration: 'best-effort' } }, tailscale, nothing, /^warns: .*neighbour/],
   ['DSR', { loadBalancer: { mode: 'dsr' } }, nothing, nothing, /^warns: .*can't see whether.*TCP Fast Open/],
 ])('limitations: %s', (_, file, change, spoil, said) => {
   const found = saidOf(

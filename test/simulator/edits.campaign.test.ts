@@ -2,7 +2,8 @@
 import { expect, test } from 'vitest'
 import { blindMs, Story, siteAt, storyOf } from './edits/story.ts'
 
-test.each([1, 5, 6, 7, 8, 11])('story %d: no edit comes to harm, and one yes leads to flannel', async (seed) => {
+// In 79 and 97, the edit comes while a step waits.
+test.each([1, 2, 3, 4, 79, 97])('story %d: no edit comes to harm, and one yes leads to flannel', async (seed) => {
   const { faults, told } = await storyOf(seed)
   expect(faults, told.join('\n')).toEqual([])
 })

@@ -84,6 +84,7 @@ export function installerOf(world: World, by: InstalledBy): ChartInstaller {
     async (release, task) => {
       const values = await realValues(world, release.values)
       await Promise.all([returnConfigToHelm(world.kube), giveCertificatesToHelm(world.kube, values)])
+      await task.checkRules?.()
       try {
         await act({ ...release, values }, task)
       } catch (error) {

@@ -1,35 +1,66 @@
 /** Releases of K3s with faults that matter to a move: docs/versions.md#known-faults */
 
 import semver from 'semver'
+import type { Trait } from '../../base/releases.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew } from '../../model/steps/finding.ts'
 import { hasEtcd } from '../datastore/kind.ts'
 import { runningVersion } from './identity-checks.ts'
-import { savesSnapshotElsewhere } from './release-table.ts'
+import { mayNotStartWithoutFlannel, savesSnapshotElsewhere } from './release-table.ts'
 
+interface Fault {
+  check: Check
+  isIn: Trait
+  what: string
+  source: string
+  touches(facts: Facts): boolean
+}
+
+const withoutFlannel = about('k3s-without-flannel', 'K3s starts without flannel')
 const snapshot = about('k3s-snapshot-fault', 'K3s saves a snapshot on the server that is asked')
 
-/** The fault was repaired in every series that had it. */
-const firstWithout = (version: string): string =>
-  savesSnapshotElsewhere(version) ? firstWithout(semver.inc(version, 'patch') ?? '') : version
+const faults: readonly Fault[] = [
+  {
+    check: withoutFlannel,
+    isIn: mayNotStartWithoutFlannel,
+    what: 'may not start when only flannel is switched off. This move also switches the policy controller off, which avoids the fault',
+    source: 'k3s#9570',
+    touches: () => true,
+  },
+  {
+    check: snapshot,
+    isIn: savesSnapshotElsewhere,
+    what: 'may save a snapshot on the server that the flag "server:" names, and not on the one that is asked. The run then stops before its first change',
+    source: 'k3s#10513',
+    touches: (facts) =>
+      hasEtcd(facts) && Object.values(facts.nodes).some(({ etcd, k3s }) => etcd && k3s.flags.server !== undefined),
+  },
+]
+
+/** Each of these faults was repaired in every series that had it. */
+const firstWithout = (isIn: Trait, version: string): string =>
+  isIn(version) ? firstWithout(isIn, semver.inc(version, 'patch') ?? '') : version
 
 export function knownK3sFaults(facts: Facts): Finding[] {
-  const nodes = Object.values(facts.nodes)
-  if (!hasEtcd(facts) || !nodes.some(({ etcd, k3s }) => etcd && k3s.flags.server !== undefined)) return []
-  return [...new Set(nodes.map(({ k3s }) => semver.coerce(k3s.version)?.version ?? ''))]
-    .filter((version) => savesSnapshotElsewhere(version))
-    .map((version) =>
-      snapshot.warns(
-        `K3s ${version} may save a snapshot on the server that the flag "server:" names, and not on the one that is asked. The run then stops before its first change (k3s#10513)`,
-        `upgrade K3s to ${firstWithout(version)} or later first`,
-      ),
+  const versions = new Set(Object.values(facts.nodes).map(({ k3s }) => semver.coerce(k3s.version)?.version ?? ''))
+  return faults
+    .filter(({ touches }) => touches(facts))
+    .flatMap(({ check, isIn, what, source }) =>
+      [...versions]
+        .filter((version) => isIn(version))
+        .map((version) =>
+          check.warns(
+            `K3s ${version} ${what} (${source})`,
+            `upgrade K3s to ${firstWithout(isIn, version)} or later first`,
+          ),
+        ),
     )
 }
 
 export const k3sReleaseFits: Rule = {
-  checks: [about('k3s-same-version', 'all nodes run the same K3s version'), snapshot],
+  checks: [about('k3s-same-version', 'all nodes run the same K3s version'), withoutFlannel, snapshot],
   about: ['switches-pods'],
   step: 'k3s-as-expected',
   reads: ['unit', 'k3s', 'etcd', 'kube'],
@@ -48,6 +79,6 @@ export const k3sReleaseFits: Rule = {
   reason:
     'Some releases of K3s have [a fault that matters to a move](../versions.md#known-faults). This rule only warns.',
   remedy: 'Upgrade all nodes to one release first.',
-  restsOn: { report: 'k3s#10513' },
+  restsOn: { report: 'k3s#9570, k3s#10513' },
   examples: [{ fires: { 'kube.nodes.0.kubeletVersion': 'v1.33.5+k3s1' }, remedy: 'undo' }],
 }

@@ -32,6 +32,11 @@ export const readsFlannelVariables = traced('~1.35.12 || ~1.36.8 || >=1.37.4', {
 
 // Faults: docs/versions.md#known-faults
 
+/** k3s#9570 */
+export const mayNotStartWithoutFlannel = traced('1.26.13 || 1.27.10 || 1.28.6 || 1.29.1', {
+  from: ['6330e26bb39', '2ec192146d7', '3d08cfd0fe1', 'e7f9175fe7f'],
+  until: ['86f102134ed', '051b14b2486', '06d6bc80b46', 'c7e6922aa84'],
+})
 /** k3s#10513 */
 export const savesSnapshotElsewhere = traced(
   '1.27.13 - 1.27.15 || 1.28.9 - 1.28.11 || 1.29.4 - 1.29.6 || 1.30.0 - 1.30.2',

@@ -65,7 +65,7 @@ export async function watchSignals(node: Node, options: WatchSignalsOptions): Pr
   // By the node's clock, which its logs use.
   const fromMs = (last?.atMs ?? clock.nowMs()) - watchedMs
   const how = { mode: 'read', timeoutMs, maxOutputBytes: 8 * 1024 ** 2 } as const
-  const ofRules = { address: options.address, nodeNames: [], clock, wholeRules: true }
+  const ofRules = { address: options.address, clock, wholeRules: true }
   const [sections, containers, collected, read] = await Promise.all([
     readAtEnd(node, fromMs).catch(problem),
     askBaseline(node, 'read-containers', { sinceMs: fromMs }, how).catch(problem),

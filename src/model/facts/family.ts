@@ -17,7 +17,7 @@ export interface About {
 /** One family of a node's facts: the script that reads it, and the parser of the script's answer. */
 export interface Family<F> {
   /**
-   * POSIX sh, always the same text. It runs after prelude.sh, with the names of all nodes as arguments. All its output comes from
+   * POSIX sh, always the same text. It runs after prelude.sh. All its output comes from
    * `emit NAME COMMAND...`. It must change nothing on the node. If it uses a variable `$k3s_…`, find-k3s.sh runs before it.
    */
   readonly script: string

@@ -158,6 +158,7 @@ export async function switchToCilium(
     paces = await Promise.all(rehearse(world, clocks, 'cilium'))
     return whyTooSlow(paces)
   })
+  await task.checkRules?.()
   task.signal.throwIfAborted()
   const timing = timingOf(paces, 'cilium')
   const proposals = propose(world, paces, 'cilium', timing)

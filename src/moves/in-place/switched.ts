@@ -50,6 +50,8 @@ async function switchOrGoBack(world: World, task: TaskContext): Promise<void> {
     const waiting = await Promise.all(world.nodes.names.map((node) => adoptAll(world, node, 'get-ready', task)))
     return waiting.find((one) => one !== null) ?? null
   })
+  // Here, so that the nodes' pace is usually measured after it.
+  await task.checkRules?.()
   try {
     await switchToCilium(world, task, (own) => pathsKept(world, before, own))
   } catch (error) {

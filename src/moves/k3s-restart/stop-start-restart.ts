@@ -225,7 +225,10 @@ export async function restartAlone(
     datastoreProblem(only(await together(world, task).look(['etcd'], serversOf(world)), serversOf(world))),
   )
   // Without K3s, containerd is down already, and the API learns of no Job's end.
-  if (change.mainPid !== 0) await untilJobsEnd(world, [target], task, true)
+  if (change.mainPid !== 0) {
+    await untilJobsEnd(world, [target], task, true)
+    await task.checkRules?.()
+  }
   await keepServices(world, target, task)
   await restart(world, target, change.unit)
 }

@@ -6,8 +6,8 @@
 import { type HostPort, hostPortsOf, hostPortsOfSandboxes } from '../../changes/cleanup/owners.ts'
 import { purge } from '../../changes/cleanup/purge.ts'
 import type { Sandbox } from '../../cluster/pods/containerd.ts'
+import { allEnded } from '../../engine/all-ended.ts'
 import type { TaskContext } from '../../engine/model.ts'
-import { allEnded } from '../../engine/task.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import type { World } from '../../model/steps/world.ts'
 

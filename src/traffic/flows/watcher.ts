@@ -3,6 +3,7 @@
 import { z } from 'zod'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import { nullIfFailed } from '../../base/errors.ts'
+import { stageOf } from '../../cluster/cilium/health.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
@@ -129,6 +130,8 @@ export async function readTraffic(
   const untilMs = cluster.clock.nowMs()
   const fromMs = Math.min(untilMs, ...done.map((table) => table.fromMs))
   const stopped = done.filter((table) => untilMs - table.untilMs > 15 * 60_000)
+  const { chart } = kube.cilium
+  const isAfterTrial = chart && stageOf(chart.values) !== 'trial'
   const flows = seenFlows(done, kube)
   const unaccepted = new Set(flows.filter(isUnaccepted).map(({ serverNode }) => serverNode))
   const asked = done.map(({ node }) => node).filter((node) => unaccepted.has(node))
@@ -145,8 +148,8 @@ export async function readTraffic(
       ...problems,
       ...(kube.cilium.config?.['bpf-events-drop-enabled'] === 'false' ? ['bpf.events.drop.enabled is false'] : []),
       ...stopped.map(({ node }) => `the service cni-migrate-drops on ${node} has stopped`),
-      // No agent reports while it restarts, and every stage restarts it.
-      ...done.flatMap((table) => gapsOf(table, 0.25)),
+      // No agent reports while it restarts. After the trial the run restarts them itself, and then tests the traffic.
+      ...done.flatMap((table) => gapsOf(table, isAfterTrial ? 1 : 0.25)),
     ],
   }
 }

@@ -58,7 +58,7 @@ ${events}`,
     (await mustRun(node, { ...script('test', text, []), mode: 'read', timeoutMs: 60_000 })).stdout.trim()
   async function facts() {
     const all = structuredClone(someFacts())
-    const { netfilter } = await collect(node, ['netfilter'], { address: '', nodeNames: [], clock: { nowMs: Date.now } })
+    const { netfilter } = await collect(node, ['netfilter'], { address: '', clock: { nowMs: Date.now } })
     all.nodes.s1.netfilter = netfilter
     return all
   }

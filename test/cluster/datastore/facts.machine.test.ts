@@ -11,7 +11,7 @@ async function datastoreOf(files: Record<string, string>, args = '') {
   show*ExecStart*) echo 'ExecStart={ path=/usr/local/bin/k3s ; argv[]=/usr/local/bin/k3s server${args} ; ignore_errors=no ; }' ;;
 esac`
   const node = machine('s1', { files, programs: { systemctl, curl: 'exit 7' } })
-  return (await collect(node, ['etcd'], { address: '192.168.77.11', nodeNames: [], clock })).etcd
+  return (await collect(node, ['etcd'], { address: '192.168.77.11', clock })).etcd
 }
 
 test.each([
@@ -74,7 +74,7 @@ until [ -e /run/listens ]; do sleep 0.1; done
 ${setting}`
   const programs = { systemctl, k3s: 'echo k3s version v1.34.1+k3s1' }
   const node = machine('s1', { files: { '/run/server.cjs': server }, programs, setup })
-  const { etcd, k3s } = await collect(node, ['etcd', 'k3s'], { address: '192.168.77.11', nodeNames: [], clock })
+  const { etcd, k3s } = await collect(node, ['etcd', 'k3s'], { address: '192.168.77.11', clock })
   expect(etcd?.hasLeader).toBe(true)
   expect(etcd?.members).toEqual([
     { name: 's1-0a1b2c3d', address: '10.0.0.1', isLearner: false },

@@ -17,7 +17,7 @@ import { dropped, ofKubeRouter } from './wired.ts'
 vi.setConfig({ testTimeout: 600_000 })
 
 const [node, neighbour] = ['192.168.77.11', '192.168.77.254']
-const options = { address: node, nodeNames: [], clock: { nowMs: Date.now, sleep: () => Promise.resolve() } }
+const options = { address: node, clock: { nowMs: Date.now, sleep: () => Promise.resolve() } }
 const ofFirewalls = /^(firewall-(kept|passes|pods)|foreign-rules|own-rules-accept|ports-open|tunnel-new)$/
 const withHubble = 'hubble: {enabled: true, relay: {enabled: true}}\nprometheus: {enabled: true}'
 

@@ -14,7 +14,7 @@ import { dropped, ofKubeRouter, uplink, wired } from './wired.ts'
 
 vi.setConfig({ testTimeout: 60_000 })
 
-const options = { address: '192.168.77.11', nodeNames: [], clock: { nowMs: Date.now, sleep: () => Promise.resolve() } }
+const options = { address: '192.168.77.11', clock: { nowMs: Date.now, sleep: () => Promise.resolve() } }
 
 async function read(setup: string) {
   const facts = cluster()

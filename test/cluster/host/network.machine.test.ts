@@ -12,7 +12,7 @@ const links = `ip link add flannel.1 up type vxlan id 1 dstport 8472
 async function read(ip: string, setup = '') {
   const node = machine('n1', { programs: { ip }, setup: `${links}\n${setup}` })
   const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
-  const { network } = await collect(node, ['network'], { address: '10.99.0.11', nodeNames: [], clock })
+  const { network } = await collect(node, ['network'], { address: '10.99.0.11', clock })
   const old = await node.run({ argv: ['sh', '-c', 'ip -d -j addr show'] })
   // Otherwise the stand-in would prove nothing.
   expect(() => JSON.parse(old.stdout)).toThrow()

@@ -90,7 +90,6 @@ show) printf '%s\\n' 'ExecStart={ path=/usr/local/bin/k3s ; argv[]=/usr/local/bi
       })
       const options = {
         address: '127.0.0.1',
-        nodeNames: ['localhost'],
         clock: { nowMs: Date.now, sleep: async () => {} },
       }
       const families = ['host', 'unit', 'k3s', 'netfilter', 'network', 'cni', 'kernel', 'guards'] as const

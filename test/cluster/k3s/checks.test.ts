@@ -35,6 +35,14 @@ eachIsTold([
     'warns',
     /first upgrade all nodes/,
   ],
+  [
+    'a release that may not start without flannel',
+    (facts) => {
+      for (const node of Object.values(facts.nodes)) node.k3s.version = 'v1.29.1+k3s1'
+    },
+    'warns',
+    /k3s#9570/,
+  ],
   ['another data directory', on('a1', flag('data-dir', '/srv/k3s')), 'blocks', /data-dir is \/srv\/k3s/],
   [
     "a template of containerd's configuration",

@@ -58,7 +58,7 @@ esac`,
     ...(setup === undefined ? {} : { setup }),
   })
   const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
-  return await collect(node, ['unit', 'k3s'], { address: '192.168.77.11', nodeNames: [], clock })
+  return await collect(node, ['unit', 'k3s'], { address: '192.168.77.11', clock })
 }
 
 async function clusterOf(cluster: Cluster): Promise<Facts> {
@@ -306,9 +306,7 @@ test.each<[string, Cluster, RegExp[]]>([
 test('alexwaibel/home-cluster-proxmox is refused: k3OS has no systemd', async () => {
   const node = machine('s1', { programs: { systemctl: 'exit 127' } })
   const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
-  await expect(
-    collect(node, ['unit', 'k3s'], { address: '192.168.77.11', nodeNames: [], clock }),
-  ).rejects.toMatchObject({
+  await expect(collect(node, ['unit', 'k3s'], { address: '192.168.77.11', clock })).rejects.toMatchObject({
     context: { next: expect.stringContaining('without systemd is not supported') },
   })
 })

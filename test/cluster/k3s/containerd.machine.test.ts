@@ -6,7 +6,7 @@ import { machine } from '../../collect/machine.ts'
 
 vi.setConfig({ testTimeout: 60_000 })
 
-const options = { address: '192.168.77.11', nodeNames: [], clock: { nowMs: Date.now, sleep: () => Promise.resolve() } }
+const options = { address: '192.168.77.11', clock: { nowMs: Date.now, sleep: () => Promise.resolve() } }
 const { confDir, binDir } = bundledCni
 const etc = '/var/lib/rancher/k3s/agent/etc'
 const dropIns = `${etc}/containerd/config-v3.toml.d`

@@ -19,7 +19,7 @@ async function loginsOf(files: Record<string, string>, command = 'server') {
 esac`
   const log: string[] = []
   const node = machine('s1', { files: { [passwd]: users('hunter2'), ...files }, programs: { systemctl }, log })
-  const { logins } = await collect(node, ['logins'], { address: '192.168.77.11', nodeNames: [], clock })
+  const { logins } = await collect(node, ['logins'], { address: '192.168.77.11', clock })
   const section = parseSections(log[0]).get('logins.compared')
   expect(`${section?.stdout} ${section?.stderr} ${log[1]}`).not.toMatch(/hunter/)
   return logins && `${logins.server} ${logins.agent}`

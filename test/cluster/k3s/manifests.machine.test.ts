@@ -9,7 +9,7 @@ async function manifestsOf(names: readonly string[], text = 'a secret') {
   const files = Object.fromEntries(names.map((name) => [`/var/lib/rancher/k3s/server/manifests/${name}`, text]))
   files['/var/lib/rancher/k3s/server/tls/server-ca.key'] = 'the key'
   const node = machine('s1', { files, programs: { systemctl: 'exit 0' } })
-  return (await collect(node, ['manifests'], { address: '192.168.77.11', nodeNames: [], clock })).manifests
+  return (await collect(node, ['manifests'], { address: '192.168.77.11', clock })).manifests
 }
 
 test('only the files that K3s applies are listed, with digests that need the key of the CA', async () => {

@@ -13,7 +13,7 @@ const recorded = (name: string) => readFileSync(new URL(`../../fixtures/netfilte
 async function nativeRules(setup: string, rules = ''): Promise<string[]> {
   const node = machine('s1', { files: { '/run/rules': rules }, setup })
   const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
-  const { netfilter } = await collect(node, ['netfilter'], { address: '10.0.0.1', nodeNames: [], clock })
+  const { netfilter } = await collect(node, ['netfilter'], { address: '10.0.0.1', clock })
   return netfilter.nativeRules ?? []
 }
 

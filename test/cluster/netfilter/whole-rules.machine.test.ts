@@ -36,7 +36,7 @@ wait`
       programs: { 'iptables-nft-save': tornOnce('/^:KUBE-NODEPORTS/p') },
       setup: `iptables-nft -N KUBE-NODEPORTS; iptables-nft -t nat -N KUBE-NODEPORTS\n${into('/mnt/bin')}`,
     })
-    const { netfilter } = await collect(node, ['netfilter'], { address: '10.0.0.1', nodeNames: [], clock })
+    const { netfilter } = await collect(node, ['netfilter'], { address: '10.0.0.1', clock })
     expect(netfilter.rulesets['ip-nft']?.match(/^:KUBE-NODEPORTS/gm), 'one in each table').toHaveLength(2)
   })
 
@@ -51,6 +51,6 @@ wait`
     // Each look at the clock takes 5 s.
     const date = `[ "$1" = +%s ] || exec /bin/date "$@"; echo >>/run/looks; echo $((5 * $(wc -l </run/looks)))`
     const node = machine('n1', { programs: { ...programs, date } })
-    await expect(collect(node, ['netfilter'], { address: '10.0.0.1', nodeNames: [], clock })).rejects.toThrow(message)
+    await expect(collect(node, ['netfilter'], { address: '10.0.0.1', clock })).rejects.toThrow(message)
   })
 })

@@ -42,7 +42,7 @@ async function read(pods: Pod[], before?: SandboxesFacts) {
   'crictl --timeout='??'s pods -q') printf '%s\\n' ${left.join(' ')} ;;
   *) shift 5; cd ${folder}; printf %.1s "$@" >>asked; echo >>asked; all=$(cat "$@") && echo "$all" ;;
 esac`
-  const options = { address: '10.0.0.1', nodeNames: ['s1'], clock, sandboxes: before }
+  const options = { address: '10.0.0.1', clock, sandboxes: before }
   const { sandboxes } = await collect(machine('s1', { programs: { k3s } }), ['sandboxes'], options)
   const ips = sandboxes?.map(({ ip }) => ip)
   return { sandboxes, ips, asked: readFileSync(`${folder}/asked`, 'utf8').split('\n').filter(Boolean) }

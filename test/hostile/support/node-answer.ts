@@ -34,5 +34,4 @@ const said = (stdout: string): Node => ({
 const clock = { nowMs: Date.now, sleep: () => Promise.resolve() }
 
 /** All facts that a node's answer has. */
-export const readAnswer = (stdout: string) =>
-  collect(said(stdout), nodeFamilies, { address: '10.99.0.11', nodeNames: ['localhost'], clock })
+export const readAnswer = (stdout: string) => collect(said(stdout), nodeFamilies, { address: '10.99.0.11', clock })

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { z } from 'zod'
-import { planSchema } from '../../../src/engine/plan-file.ts'
+import { planSchema } from '../../../src/engine/plan.ts'
 import type { JournalEntry } from '../../../src/engine/records.ts'
 import { comparePeriods } from '../../../src/evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../../../src/evidence/baseline/evidence.ts'

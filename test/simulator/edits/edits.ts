@@ -22,7 +22,7 @@ function becomes(isSo: () => boolean): () => boolean {
   const was = isSo()
   return () => !was && isSo()
 }
-const switches = ({ nodes }: ClusterState) => becomes(() => nodes.s1.handover?.decision === 'cilium')
+const switches = ({ nodes }: ClusterState) => becomes(() => nodes.s1.handover?.network === 'cilium')
 const commits = ({ nodes }: ClusterState) => becomes(() => nodes.s1.handover?.committed === true)
 
 const serverFor = ({ nodes }: ClusterState, node: NodeState) => (node.role === 'server' ? node : nodes.s1)

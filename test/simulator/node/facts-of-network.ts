@@ -56,7 +56,7 @@ const brief = ({ tables, ipsets }: NodeState): Pick<NodeState, 'tables' | 'ipset
   ipsets: ipsets.map((set) => (/^KUBE-(SRC|DST)-/.test(set.name) ? { ...set, entries: [] } : set)),
 })
 
-export const netfilterSections: SectionsOf = (state, node, _names, script) => {
+export const netfilterSections: SectionsOf = (state, node, script) => {
   syncPolicies(state, node)
   const { tables, ipsets } = script.includes('\nwhole_rules_wanted=1\n') ? node : brief(node)
   return [

@@ -19,7 +19,7 @@ import { framed, type SectionText } from './sections.ts'
 export type SectionsOf = (
   state: ClusterState,
   node: NodeState,
-  nodeNames: readonly string[],
+
   script: string,
 ) => (readonly [string, SectionText])[]
 
@@ -79,10 +79,10 @@ function familiesOf(text: string): readonly NodeFamily[] {
 
 /** The one script that all facts of a node are read by. */
 export const factScripts: Readonly<Record<string, Handler>> = {
-  facts: (state, node, { args, text }) => {
+  facts: (state, node, { text }) => {
     const now = `${Math.round(state.nowMs + node.clockSkewMs)}000000\n`
-    const nodeNames = args.filter((arg) => !arg.startsWith(','))
-    const families = familiesOf(text).flatMap((family) => sectionsOf[family](state, node, nodeNames, text))
+
+    const families = familiesOf(text).flatMap((family) => sectionsOf[family](state, node, text))
     return said(framed([['begin', now], ...families, ['end', now]]), 20)
   },
 }

@@ -209,6 +209,21 @@ test('only a node that did not accept a pod is asked for its rules', async () =>
   expect(servers).toMatchObject([{ name: 's2' }])
 })
 
+test.each([
+  ['trial', 1],
+  [undefined, 0],
+])('with the values of the stage %s, a node whose agent was away gives %i remarks', async (stage, count) => {
+  const run = async () => ({ kind: 'exited', code: 0, stdout: 'clock 1000 2000 0\nrecord 900 1000 56 0\n', stderr: '' })
+  const nodes = { names: ['s1'], get: (name: string) => ({ name, run }) }
+  const { kube } = cluster()
+  const values = JSON.stringify({ podAnnotations: { 'cni-migrate.io/stage': stage } })
+  const { leftOut } = await readTraffic(
+    { nodes, kube: { list: async () => [] }, clock: { nowMs: () => nowMs } },
+    { ...kube, cilium: { ...kube.cilium, chart: { values } } },
+  )
+  expect(leftOut).toEqual(Array(count).fill(expect.stringContaining('too busy to be read for 56 s')))
+})
+
 describe("a stranger with a node's address, whom a policy denies", () => {
   const kubelet = 'at:10.42.0.1 pod:shop/web 6 8080'
   const denied = (flow: string, firstS = 900) => failed(flow, 'Policy_denied', firstS, 1000)
