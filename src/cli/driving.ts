@@ -3,29 +3,28 @@ import { join } from 'node:path'
 import { BlockedError } from '../base/errors.ts'
 import { printedJson, visibleLines } from '../base/visible.ts'
 import type { RunEnd } from '../engine/execute.ts'
+import { FindingsError } from '../engine/gate-step.ts'
 import { readJournal } from '../engine/journal.ts'
-import type { Finding } from '../engine/model.ts'
+import { type Finding, isBlocking } from '../engine/model.ts'
 import { processInterrupts, WorseError } from '../engine/operator.ts'
 import type { RunFiles } from '../engine/run-store.ts'
 import { foldState } from '../engine/state.ts'
-import { readRecordedAttempts } from '../evidence/outages/outage-probe.ts'
 import { podOutages } from '../evidence/outages/outages.ts'
 import { waitingFile, waitsFor } from '../report/event-text.ts'
+import { entriesOf } from '../report/findings-text.ts'
 import { jsonRenderer } from '../report/json-renderer.ts'
 import { leftOpenText } from '../report/left-open.ts'
 import { type Live, liveRenderer } from '../report/live-renderer.ts'
 import { nodeTable } from '../report/node-table.ts'
-import { interruptedBeforehand, meantSilences } from '../report/outages.ts'
 import { guidedOperator, unattendedOperator } from '../report/prompts.ts'
 import type { Renderer } from '../report/renderer.ts'
 import { plainRenderer } from '../report/renderer.ts'
 import { type RunEnd as Ended, interruptedText, ownOutages, runEndText } from '../report/run-end.ts'
 import { carryOut, type Job } from '../run/jobs.ts'
-import { probeFolder } from '../run/probe-folder.ts'
 import { type ProbeGlance, probeGlance } from '../run/probe-glance.ts'
 import type { CommonOptions } from './call.ts'
 import { printLast } from './failure.ts'
-import { baselineBefore, recordedFacts, savedEvidence } from './files.ts'
+import { readRunEnd, savedEvidence } from './files.ts'
 import type { DriveFlags } from './options.ts'
 import { previewOf } from './rollback-preview.ts'
 import { personAt, promptAsk, type Terminal } from './terminal.ts'
@@ -73,7 +72,8 @@ export async function drive(
   } catch (error) {
     // Such a rollback has finished. Its error is the verdict, so the rest of its last lines follows.
     const interrupted = error instanceof WorseError && !json ? interruptedText(await endOf(job), terminal.width) : ''
-    throw printLast(error, `${interrupted}${lastTable}`)
+    const rules = error instanceof FindingsError ? entriesOf(error.findings.filter(isBlocking)) : []
+    throw printLast(error, `${rules.map((entry) => `  rule: ${entry}\n`).join('')}${interrupted}${lastTable}`)
   } finally {
     await renderer.close()
     // A journal that can't be read must not hide the error that ended the run.
@@ -105,15 +105,8 @@ function rendererFor(json: boolean, terminal: Terminal, live: Live): Renderer {
     : plainRenderer(write, Date.now, live.until, live.verbose)
 }
 
-async function endOf({ inventory, file: { plan }, run }: Job): Promise<Ended> {
-  const journal = await readJournal(run.journal)
-  const baseline = baselineBefore(await savedEvidence(inventory), Date.parse(journal[0]?.time ?? ''))
-  const state = foldState(journal)
-  const [before, after] = await Promise.all([recordedFacts(run, state, 'before'), recordedFacts(run, state, 'after')])
-  const beforehand = interruptedBeforehand(before, baseline?.evidence ?? null)
-  const { attempts } = await readRecordedAttempts(probeFolder(run))
-  return { plan, journal, attempts, silentFromMs: meantSilences(before, after), beforehand }
-}
+const endOf = async ({ inventory, file, run }: Job): Promise<Ended> =>
+  await readRunEnd(inventory, run, file.plan, await savedEvidence(inventory))
 
 /** Every outage, for programs. Empty: nothing was measured. */
 function outagesJson(end: Ended): string {

@@ -6,12 +6,17 @@ import { textOf } from '../base/files/text.ts'
 import { parseJson } from '../base/nesting.ts'
 import { factsSchema, parseFacts } from '../collect/schema.ts'
 import { writeDurably } from '../engine/durable-file.ts'
+import { readJournal } from '../engine/journal.ts'
+import type { Plan } from '../engine/model.ts'
 import type { RunFiles } from '../engine/run-store.ts'
-import type { RunState } from '../engine/state.ts'
+import { foldState, type RunState } from '../engine/state.ts'
 import { type EvidenceKind, openBaselines, readBaseline } from '../evidence/baseline/baselines.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
+import { readRecordedAttempts } from '../evidence/outages/outage-probe.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
+import { interruptedBeforehand } from '../report/outages.ts'
+import { probeFolder } from '../run/probe-folder.ts'
 import { printNote } from './terminal.ts'
 
 /** Writes a file that the user named, such as `-o FILE`. @throws InputError when it cannot be written */
@@ -85,13 +90,19 @@ export async function savedEvidence({ stateDir, cluster }: Inventory): Promise<S
   return found
 }
 
-/** The newest baseline that ended before a run began. */
-export function baselineBefore<T extends SavedEvidence>(saved: readonly T[], runMs: number): T | null {
-  return saved.findLast(({ kind, evidence }) => kind === 'baseline' && evidence.untilMs <= runMs) ?? null
+/** What a run has left in its folder, with the newest baseline that ended before it began. */
+export async function readRunEnd({ stateDir }: Inventory, run: RunFiles, plan: Plan, saved: readonly SavedEvidence[]) {
+  const journal = await readJournal(run.journal)
+  const [state, beganMs] = [foldState(journal), Date.parse(journal[0]?.time ?? '')]
+  const baseline = saved.findLast(({ kind, evidence }) => kind === 'baseline' && evidence.untilMs <= beganMs)
+  const [before, after] = [await recordedFacts(run, state, 'before'), await recordedFacts(run, state, 'after')]
+  const { attempts } = await readRecordedAttempts(probeFolder(run))
+  const beforehand = interruptedBeforehand(before, baseline?.evidence ?? null)
+  return { plan, journal, attempts, before, after, baseline, beforehand, stateDir }
 }
 
 /** Facts that a run saved under this name. null: it did not get that far, or they are from another version. */
-export async function recordedFacts(run: RunFiles, state: RunState, name: string): Promise<Facts | null> {
+async function recordedFacts(run: RunFiles, state: RunState, name: string): Promise<Facts | null> {
   const record = state.records.get(name)
   if (record === undefined) return null
   const facts = factsSchema.safeParse(await run.records.load(record.file, record.sha256))

@@ -6,21 +6,17 @@ import { toolVersion } from '../base/version.ts'
 import { visible } from '../base/visible.ts'
 import { factsSchema } from '../collect/schema.ts'
 import { writeDurably } from '../engine/durable-file.ts'
-import { readJournal } from '../engine/journal.ts'
 import { openRunStore, type RunFiles, type RunStore, type RunSummary } from '../engine/run-store.ts'
-import { foldState } from '../engine/state.ts'
 import { comparePeriods } from '../evidence/baseline/compare-periods.ts'
 import { diagnose } from '../evidence/diagnosis/diagnose.ts'
-import { readRecordedAttempts } from '../evidence/outages/outage-probe.ts'
 import { outagesOf } from '../evidence/outages/outages.ts'
 import type { OpenedInventory } from '../inventory/load.ts'
 import type { ReportData } from '../report/html/report-data.ts'
-import { interruptedBeforehand, meantSilences } from '../report/outages.ts'
+import { meantSilences } from '../report/outages.ts'
 import { lastFlows } from '../run/flows.ts'
 import { inventoryOfRun } from '../run/kept-files.ts'
-import { probeFolder } from '../run/probe-folder.ts'
 import { commonOptions, inventoryOfRuns, printResult } from './call.ts'
-import { baselineBefore, recordedFacts, savedEvidence, writeNamed } from './files.ts'
+import { readRunEnd, savedEvidence, writeNamed } from './files.ts'
 import { policiesAfter } from './policies-after.ts'
 
 interface Flags {
@@ -57,37 +53,30 @@ async function readRun(opened: OpenedInventory, store: RunStore, run: RunFiles):
   const { plan, facts } = await run.plan()
   const inventory = inventoryOfRun(opened, run, plan)
   const known = factsSchema.safeParse(facts)
-  const journal = await readJournal(run.journal)
-  const state = foldState(journal)
-  const { attempts } = await readRecordedAttempts(probeFolder(run))
-  const [first, last] = [journal[0], journal.at(-1)]
-  if (first === undefined || last === undefined) {
+  const saved = await savedEvidence(inventory)
+  const end = await readRunEnd(inventory, run, plan, saved)
+  const last = end.journal.at(-1)
+  if (last === undefined) {
     throw new InputError(`run ${run.runId} did not begin, so there is nothing to report`, {
       next: 'Choose another run: migrate report --run ID. To see all runs: migrate status',
     })
   }
-  const [fromMs, untilMs] = [Date.parse(first.time), Date.parse(last.time)]
-  const measured = (await savedEvidence(inventory)).map((one) => ({ ...one, ...diagnose(one.evidence) }))
-  const nextMs = Math.min(...(await store.runs()).map(startedMs).filter((ms) => ms > untilMs))
-  const baseline = baselineBefore(measured, fromMs)
-  const before = await recordedFacts(run, state, 'before')
-  const after = await recordedFacts(run, state, 'after')
+  const untilMs = Date.parse(last.time)
   // Measurements after the next run began say nothing about this one.
-  const verification =
-    measured.findLast(({ evidence }) => evidence.fromMs >= untilMs && evidence.untilMs <= nextMs) ?? null
+  const nextMs = Math.min(...(await store.runs()).map(startedMs).filter((ms) => ms > untilMs))
+  const later = saved.findLast(({ evidence }) => evidence.fromMs >= untilMs && evidence.untilMs <= nextMs)
+  const [baseline = null, verification = null] = [end.baseline, later].map(
+    (one) => one && { ...one, ...diagnose(one.evidence) },
+  )
   return {
+    ...end,
     toolVersion: toolVersion(),
     madeAt: new Date().toISOString(),
     runId: run.runId,
     runDir: run.dir,
-    plan,
-    journal,
-    before,
-    after,
     policies: (known.success && policiesAfter(plan, known.data, inventory)?.comparison) || null,
     flows: lastFlows(run),
-    pairs: outagesOf(attempts, meantSilences(before, after)),
-    beforehand: interruptedBeforehand(before, baseline?.evidence ?? null),
+    pairs: outagesOf(end.attempts, meantSilences(end.before, end.after)),
     baseline,
     verification,
     comparison: baseline && verification && comparePeriods(baseline.evidence, verification.evidence),

@@ -1,3 +1,4 @@
+import { standingOf } from '../cluster/cilium/standing.ts'
 import type * as engine from '../engine/model.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
@@ -5,7 +6,9 @@ import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { withAccepted } from '../model/steps/finding.ts'
 import type { World } from '../model/steps/world.ts'
 import { idAmong } from '../moves/stages/earlier-releases/former-ids.ts'
+import { stageOrder } from '../moves/stages/stages.ts'
 import { type Asking, isAsking } from './answers.ts'
+import { builtin } from './builtin.ts'
 import { seeManual } from './definition.ts'
 import { parseOptions } from './options.ts'
 import { calling, mistake } from './place.ts'
@@ -75,7 +78,8 @@ function phasesOf(parts: RunbookParts, context: RunbookContext): engine.Phase<Fa
   const lists = phases.map(({ steps }, at) =>
     listed([at === 0 && !isIncident ? places : [], steps], context, parts.place),
   )
-  for (const insertion of parts.insertions) insert(lists, insertion, context, parts.name)
+  const past = new Set(hasMoved(parts, context) ? [...Object.keys(builtin), ...stageOrder.map(({ id }) => id)] : [])
+  for (const insertion of parts.insertions) insert(lists, insertion, context, parts.name, past)
   const all = lists.flat().map(({ step }) => step)
   const judging = (one: Listed): Listed[] => {
     if (!isPlace(one.step)) return [{ ...one, step: accepting(one.step, context.inventory) }]
@@ -111,18 +115,33 @@ function listed(step: Step, context: RunbookContext, place: string | undefined):
   throw mistake(place, `expected a step, but found ${found}`, 'Make each step with step({ … }) or check({ … })')
 }
 
-function insert(lists: Listed[][], insertion: Insertion, context: RunbookContext, runbook: string): void {
+/** A runbook that moves a cluster also serves it afterwards, without the steps of the move and of the stages that are done. */
+const hasMoved = ({ startsFrom = [] }: RunbookParts, { facts }: RunbookContext): boolean =>
+  startsFrom.includes('flannel') && startsFrom.includes('cilium') && standingOf(facts).state === 'cilium'
+
+/** @param past steps that may be missing. What was to stand beside them is left out with them */
+function insert(
+  lists: Listed[][],
+  insertion: Insertion,
+  context: RunbookContext,
+  runbook: string,
+  past: Set<string>,
+): void {
   const { side, place } = insertion
   const ids = lists.flat().map(({ step }) => step.id)
   const stepId = idAmong(ids, insertion.stepId)
   const isAnchor = ({ step }: Listed): boolean => step.id === stepId
   const list = lists.find((one) => one.some(isAnchor))
   const anchor = list?.find(isAnchor)
+  const added = listed(insertion.steps, context, place)
+  if (anchor === undefined && past.has(stepId)) {
+    for (const { step } of added) past.add(step.id)
+    return
+  }
   if (list === undefined || anchor === undefined) {
     const verb = side === 'instead' ? 'remove or replace' : `insert ${side}`
     throw mistake(place, `${runbook} has no step "${stepId}" to ${verb}`, `Name one of its steps: ${ids.join(', ')}`)
   }
-  const added = listed(insertion.steps, context, place)
   if (side === 'before') list.splice(list.indexOf(anchor), 0, ...added)
   else if (side === 'instead') {
     refuseNeeded(anchor.step, ids, place)

@@ -56,7 +56,7 @@ export interface RunbookDefinition<Options> {
 export interface Runbook<Options = unknown> {
   readonly name: string
   readonly description: string
-  /** Adds steps just before the step with this id, in its phase. */
+  /** Adds steps just before the step with this id, in its phase. If a guided run always asks at that step, they wait for the answer. */
   insertBefore(stepId: string, ...steps: Step<Options>[]): Runbook<Options>
   /** Adds steps after the step with this id and after those added there earlier, in its phase. */
   insertAfter(stepId: string, ...steps: Step<Options>[]): Runbook<Options>

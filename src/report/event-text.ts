@@ -6,7 +6,7 @@ import type { Difference } from '../engine/json.ts'
 import { CLUSTER, type Finding, isBlocking } from '../engine/model.ts'
 import type { EngineEvent } from '../engine/operator.ts'
 import { firstFew } from '../model/steps/finding.ts'
-import { mostNamed, warningsOf } from './findings-text.ts'
+import { groupText, mostNamed, warningsOf } from './findings-text.ts'
 import { summarise } from './plan-summary.ts'
 
 /** What a gate waits for, one line each. */
@@ -100,14 +100,10 @@ export function eventText(event: EngineEvent): string | null {
       )
     case 'drift':
       return `${visible(event.target)}: changed since the plan was made: ${event.moved.map(movedText).join('; ')}`
-    case 'gate-passed': {
-      const warnings = warningsOf(event.findings)
-      const warned = warnings.map(
-        ({ finding, targets }) =>
-          `warning: ${[firstFew(targets, mostNamed), finding.detail].filter(Boolean).join(': ')}`,
-      )
-      return ['passed', ...warned].map(visible).join('\n')
-    }
+    case 'gate-passed':
+      return ['passed', ...warningsOf(event.findings).map((one) => `warning: ${groupText(one)}`)]
+        .map(visible)
+        .join('\n')
     case 'recorded':
       return visible(`saved the record "${event.name}" in ${event.file}`)
     case 'rollback-started':

@@ -1,5 +1,6 @@
 import { visible } from '../base/visible.ts'
 import { CLUSTER, commandsByNode, type Finding, isBlocking } from '../engine/model.ts'
+import { rules } from '../library/rule-steps.ts'
 import { firstFew, otherId } from '../model/steps/finding.ts'
 import { coloursOf, counted, firstSentence, paragraph, type TextOptions, wrap } from './table.ts'
 
@@ -16,63 +17,59 @@ export const mostNamed = 3
 interface Group {
   finding: Finding
   targets: string[]
+  /** Nodes whose finding differs from it only in the node's name, or in figures. */
+  similar?: string[]
 }
 
 const textOf = ({ title, detail, fix }: Finding): string => JSON.stringify([title, detail, fix])
 
-/** With NODE for its node's name. */
-function ofAnyNode(finding: Finding): Finding {
-  const { target, title, detail, fix, accept } = finding
-  // Its names must stay as they are, to be copied.
-  if (accept !== undefined) return finding
-  const general = (text: string) => text.replace(/\w(?:[\w.-]*\w)?/g, (word) => (word === target ? 'NODE' : word))
-  return { ...finding, title: general(title), detail: general(detail), ...(fix && { fix: general(fix) }) }
-}
-
 /** A figure, a version or an address. */
 const figure = /(?<![\w./:-])\d(?:[\w.:-]*\w)?/g
 
-const generalOf = ({ finding, targets }: Group): Finding => (targets.length === 1 ? ofAnyNode(finding) : finding)
-
-function shapeOf(group: Group): string {
-  const finding = generalOf(group)
-  return JSON.stringify([finding.level, textOf({ ...finding, detail: finding.detail.replace(figure, '#') })])
+/** Without its node's name and its figures. A harm is like no other, because its names must be copied. */
+function shapeOf({ finding, targets }: Group, at: number): string {
+  const { level, target, detail, accept } = finding
+  if (accept !== undefined || targets.length === 0) return String(at)
+  const text = level + textOf({ ...finding, detail: detail.replace(figure, '#') })
+  return targets.length > 1 ? text : text.replace(/\w(?:[\w.-]*\w)?/g, (word) => (word === target ? '#' : word))
 }
 
-/** Findings of several nodes that differ only in figures. The figures stand in the order of the nodes: `12 / 15 / 31 ms`. */
-function withAllFigures(groups: readonly Group[], most: number): readonly Group[] {
-  const [first] = groups
-  const targets = groups.flatMap((one) => one.targets)
-  const isOnePerNode = groups.every((one) => one.targets.length > 0) && new Set(targets).size === targets.length
-  if (first === undefined || groups.length === 1 || !isOnePerNode) return groups
-  const ofNodes = groups.flatMap((one) => one.targets.map(() => generalOf(one).detail.match(figure) ?? []))
-  let at = 0
-  const detail = generalOf(first).detail.replace(figure, (own) => {
-    const all = ofNodes.map((figures) => figures[at])
-    at += 1
-    return all.every((one) => one === own)
-      ? own
-      : [...all.slice(0, most), ...(all.length > most ? ['…'] : [])].join(' / ')
+/** The same finding on several nodes, once with all its nodes. */
+export const equal = (findings: readonly Finding[]): Group[] =>
+  [...Map.groupBy(findings, textOf).values()].flatMap((same) =>
+    same.slice(0, 1).map((finding) => ({ finding, targets: same.flatMap(({ target }) => target ?? []) })),
+  )
+
+/** The same, but one node's finding also stands for the similar ones of other nodes. */
+export const alike = (findings: readonly Finding[]): Group[] =>
+  [...Map.groupBy(equal(findings), shapeOf).values()].flatMap((groups) => {
+    const [first, ...others] = groups
+    const all = groups.flatMap(({ targets }) => targets)
+    if (first === undefined || new Set(all).size < all.length) return groups
+    return { ...first, similar: others.flatMap(({ targets }) => targets) }
   })
-  return [{ finding: { ...generalOf(first), detail }, targets }]
+
+/** `s1: the disk takes 12 ms (similar on s2, s3)` */
+export function groupText({ finding, targets, similar = [] }: Group, wrong = finding.detail, most = mostNamed): string {
+  const where = targets.length === 0 || targets.includes(CLUSTER) ? '' : `${firstFew(targets, most)}: `
+  return `${where}${wrong}${similar.length === 0 ? '' : ` (similar on ${firstFew(similar, most)})`}`
 }
 
-/**
- * The same finding on several nodes, once with all its nodes. Their texts may differ in the node's name, and in figures.
- * @param most of how many nodes the figures are shown
- */
-export function alike(findings: readonly Finding[], most = mostNamed): Group[] {
-  const equal = Map.groupBy(findings, textOf)
-  const isShared = (one: Finding) => equal.get(textOf(one))?.length !== 1
-  const groups = Map.groupBy(findings, (one) => textOf(isShared(one) ? one : ofAnyNode(one)))
-  const same = [...groups.values()].flatMap((group) => {
-    const [first] = group
-    if (first === undefined) return []
-    const isEqual = group.every((one) => textOf(one) === textOf(first))
-    return [{ finding: isEqual ? first : ofAnyNode(first), targets: group.flatMap(({ target }) => target ?? []) }]
-  })
-  return [...Map.groupBy(same, shapeOf).values()].flatMap((those) => withAllFigures(those, most))
+/** Where the manual explains the rules that made these findings. */
+export function entriesOf(findings: readonly Finding[]): string[] {
+  const ruleOf = ({ id }: Finding) =>
+    rules.find(({ checks }) => checks[0].id === id) ?? rules.find(({ checks }) => checks.some((one) => one.id === id))
+  return [...new Set(findings.flatMap((one) => ruleOf(one) ?? []))].map(({ checks }) => `${rulesPage}#${checks[0].id}`)
 }
+
+const rulesPage = 'docs/reference/rules.md'
+
+const isAccepted = ({ kind, accept }: Finding): boolean => kind === 'note' && accept !== undefined
+
+/** One finding may stand for several harms. */
+export const acceptedNames = (findings: readonly Finding[]): string[] => [
+  ...new Set(findings.filter(isAccepted).flatMap(({ accept = [] }) => accept)),
+]
 
 /** Everything that we never tried, as one finding. */
 function untried(findings: readonly Finding[]): Group[] {
@@ -89,31 +86,31 @@ export const changesTraffic = ({ id, level, kind }: Finding): boolean =>
   kind === undefined &&
   ['policies-same', 'policies-node-ports', 'foretold-paths'].includes(id ?? '')
 
-const plainWarnings = (findings: readonly Finding[], most?: number): Group[] =>
-  alike(
-    findings
-      .filter(({ level, kind }) => level === 'warns' && kind === undefined)
-      .toSorted((a, b) => Number(changesTraffic(b)) - Number(changesTraffic(a))),
-    most,
-  )
+const plainWarnings = (findings: readonly Finding[]): Finding[] =>
+  findings
+    .filter(({ level, kind }) => level === 'warns' && kind === undefined)
+    .toSorted((a, b) => Number(changesTraffic(b)) - Number(changesTraffic(a)))
 
 /** What this person must decide or do. */
-export const warningsOf = (findings: readonly Finding[]): Group[] => [...plainWarnings(findings), ...untried(findings)]
+export const warningsOf = (findings: readonly Finding[]): Group[] => [
+  ...alike(plainWarnings(findings)),
+  ...untried(findings),
+]
 
 /** It begins with what is wrong. A title says what should be true, so it stands below, and only where it adds something. */
-function findingLines({ finding, targets }: Group, style: (text: string) => string, options: FindingsOptions) {
+function findingLines(group: Group, style: (text: string) => string, options: FindingsOptions) {
+  const { finding, targets } = group
   const { id, level, title, detail, fix } = finding
   const { width, verbose, afterRun } = options
-  const named = firstFew(targets, verbose ? targets.length : mostNamed)
-  const where = targets.length === 0 || targets.includes(CLUSTER) ? '' : `${named}: `
   const isUnknown = level === 'unknown'
   const remark = isUnknown && !afterRun && isBlocking(finding) ? ' (blocks a run)' : ''
   const wrong = isUnknown ? `not known whether ${title}: ${detail.replace(/^not checked: /, '')}${remark}` : detail
   const hasTitle = !isUnknown && (level === 'blocks' || verbose || afterRun || id === otherId)
   return [
-    ...paragraph(visible(where + wrong), width, '  - ').map(style),
+    ...paragraph(visible(groupText(group, wrong, verbose ? targets.length : mostNamed)), width, '  - ').map(style),
     ...(hasTitle ? paragraph(visible(title), width, '    Expected: ') : []),
     ...(fix === undefined ? [] : paragraph(visible(fix), width, '    To do: ')),
+    ...(verbose || !isAccepted(finding) ? entriesOf([finding]).map((entry) => `    Rule: ${entry}`) : []),
   ]
 }
 
@@ -139,23 +136,22 @@ function commandLines(findings: readonly Finding[], { colour, width }: FindingsO
 export function findingsText(findings: readonly Finding[], options: FindingsOptions): string[] {
   const { colour, width, verbose, afterRun } = options
   const { bold, dim, green, magenta, red, reset, yellow } = coloursOf(colour)
-  const most = verbose ? findings.length : mostNamed
-  const those = (isWanted: (finding: Finding) => boolean) => alike(findings.filter(isWanted), most)
+  const those = (isWanted: (finding: Finding) => boolean) => (verbose ? equal : alike)(findings.filter(isWanted))
   const notes = those(({ kind, accept }) => kind === 'note' && accept === undefined)
   const warnings = verbose
-    ? [...plainWarnings(findings, most), ...those(({ kind }) => kind === 'untried')]
+    ? [...equal(plainWarnings(findings)), ...those(({ kind }) => kind === 'untried')]
     : warningsOf(findings)
   const sections = [
     [afterRun ? 'FAILED' : 'FAILED, and blocks a run', those(({ level }) => level === 'blocks'), red],
     ['Could not be checked', those(({ level }) => level === 'unknown'), magenta],
     ['Warnings', warnings, yellow],
-    ['Accepted in the inventory', those(({ kind, accept }) => kind === 'note' && accept !== undefined), reset],
+    ['Accepted in the inventory', those(isAccepted), reset, acceptedNames(findings).length],
     ['Notes', verbose ? notes : [], reset],
   ] as const
-  const groups = sections.flatMap(([heading, found, style]) =>
+  const groups = sections.flatMap(([heading, found, style, count = found.length]) =>
     found.length === 0
       ? []
-      : [[bold(style(`${heading} (${found.length})`)), ...found.flatMap((one) => findingLines(one, style, options))]],
+      : [[bold(style(`${heading} (${count})`)), ...found.flatMap((one) => findingLines(one, style, options))]],
   )
   const commands = commandLines(findings, options)
   if (commands.length > 0) groups.push(commands)
@@ -191,6 +187,5 @@ export function verdict(findings: readonly Finding[]): string {
   const warnings = warningsOf(findings).length
   if (blocking > 0) return `Blocked: ${counted(blocking, 'finding')} must be fixed before a run.`
   if (warnings === 0) return 'Nothing blocks a run.'
-  const but = findings.some(changesTraffic) ? ', but the run may change which connections are allowed' : ''
-  return `Nothing blocks a run${but}. Read the ${warnings === 1 ? 'warning' : `${warnings} warnings`} first.`
+  return `Nothing blocks a run. Read the ${warnings === 1 ? 'warning' : `${warnings} warnings`} first.`
 }

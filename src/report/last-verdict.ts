@@ -1,9 +1,9 @@
 /** What the last check of the traffic found, by the journal. The last lines of a run and its report begin with it. Pure. */
 
-import { type Finding, isBlocking } from '../engine/model.ts'
+import { type Finding, isBlocking, type Plan } from '../engine/model.ts'
 import type { JournalEntry } from '../engine/records.ts'
 import { isOfTraffic } from '../traffic/check.ts'
-import { changesTraffic } from './findings-text.ts'
+import { acceptedNames, changesTraffic } from './findings-text.ts'
 
 export interface VerdictGroup {
   heading: string
@@ -12,7 +12,7 @@ export interface VerdictGroup {
 }
 
 /** A rollback outdates what the run had found. */
-function lastFindings(journal: readonly JournalEntry[]): readonly Finding[] {
+export function lastFindings(journal: readonly JournalEntry[]): readonly Finding[] {
   const ofEntry = (entry: JournalEntry): readonly Finding[] | null => {
     if (entry.kind === 'rollback-finished') return entry.findings ?? []
     if (entry.kind === 'rollback-started') return []
@@ -38,3 +38,10 @@ export function lastVerdict(journal: readonly JournalEntry[]): VerdictGroup[] {
       : { heading, details: [...new Set(found.map(({ detail }) => detail))], isBroken: found === broken },
   )
 }
+
+export const passedFindings = (journal: readonly JournalEntry[]): Finding[] =>
+  journal.flatMap((entry) => (entry.kind === 'gate-passed' ? entry.findings : []))
+
+/** The owner may have accepted more harms since the plan was made. */
+export const acceptedIn = (plan: Plan, journal: readonly JournalEntry[]): string[] =>
+  acceptedNames([...plan.findings, ...passedFindings(journal)])

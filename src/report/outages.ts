@@ -150,6 +150,7 @@ export function interruptions(stepId: string, span: OutageSpan, journal: readonl
         if (entry.stepId === span.wayBack.until) left.add(entry.seq)
         break
       case 'gate-passed':
+      case 'checkpoint':
         if (entry.stepId === span.until) end(entry.time)
         break
       case 'undo-intent':
@@ -160,6 +161,8 @@ export function interruptions(stepId: string, span: OutageSpan, journal: readonl
         left.delete(entry.intent)
         if (left.size === 0) end(entry.time)
         break
+      case 'rollback-finished':
+        if (entry.to === null) end(entry.time)
     }
   }
   return found

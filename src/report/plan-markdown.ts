@@ -2,7 +2,7 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { type Plan, type PlannedStep, wholeFix } from '../engine/model.ts'
 import { unifiedDiff } from './file-diff.ts'
-import { alike as alikeFindings } from './findings-text.ts'
+import { equal } from './findings-text.ts'
 import {
   alike,
   countFindings,
@@ -54,11 +54,11 @@ export function planMarkdown(plan: Plan, tested?: string): string {
       ],
       ['', ''],
     ),
-    `## Findings before the run: ${countFindings(alikeFindings(plan.findings).map(({ finding }) => finding)) || 'none'}`,
+    `## Findings before the run: ${countFindings(equal(plan.findings).map(({ finding }) => finding)) || 'none'}`,
     plan.findings.length === 0
       ? ''
       : rows(
-          alikeFindings(sortFindings(plan.findings).map((one) => ({ ...one, fix: wholeFix(one) ?? '' }))).map(
+          equal(sortFindings(plan.findings).map((one) => ({ ...one, fix: wholeFix(one) ?? '' }))).map(
             ({ finding, targets }) => [
               finding.level === 'fine' ? 'fine' : `**${finding.level}**`,
               plain(targets.join(' ')),

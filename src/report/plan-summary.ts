@@ -12,6 +12,7 @@ import {
   type Target,
   type UndoNote,
 } from '../engine/model.ts'
+import { isOfStage } from '../model/earlier-releases/stages.ts'
 import { isRollbackNote } from '../model/steps/on-rollback.ts'
 
 /** The totals of a plan, for all output formats. */
@@ -85,6 +86,10 @@ function openSpans(steps: readonly PlannedStep[]): PlanSummary['open'] {
     return next ? { from: stepId, to: next.stepId, what: exposure, lastsMs: takesMs(steps.slice(at, next.at + 1)) } : []
   })
 }
+
+/** Whether the plan leads from flannel and kube-router to Cilium. With a values file, that is its stage `move`. */
+export const movesToCilium = ({ runbook, steps }: Plan): boolean =>
+  runbook.startsWith('k3s-flannel-to-cilium') || steps.some((step) => isOfStage(step) && step.phaseId === 'move')
 
 /** Whether a step only marks the place for a part of the rollback. It is not listed, numbered or counted. */
 export const isRollbackOnly = ({ tasks }: PlannedStep): boolean => tasks.some(({ change }) => isRollbackNote(change))

@@ -124,7 +124,7 @@ function totals(plan: Plan, colours: Colours, { width, tested }: PlanOptions, is
 /** From which steps the run can be rolled back, and what that costs. */
 function rollback({ oneWay, pointsOfNoReturn }: PlanSummary): string[] {
   const costs = pointsOfNoReturn.map(({ from, why }) => `from ${from} on: ${why}`)
-  if (oneWay.length === 0) return ['undoes every step, unless later cluster changes block it', ...costs]
+  if (oneWay.length === 0) return ['undoes every step', ...costs]
   return [
     ...costs,
     ...oneWay

@@ -67,7 +67,9 @@ export const policiesJson = (compared: Compared): z.infer<typeof policiesSchema>
 export function policiesLine({ comparison: { differences, unchanged }, corrections }: Corrected): string {
   const count = (wanted: PolicyDifference['effect']) =>
     new Set(differences.flatMap(({ effect, connections }) => (effect === wanted ? connections : []))).size
-  return `${corrections.length > 0 ? "With the run's corrections" : 'Under Cilium'}, policies newly block ${count('closes')} direct connections and newly allow ${count('opens')}; ${unchanged} are unchanged. Details: migrate policies`
+  const when = corrections.length > 0 ? "With the run's corrections" : 'Under Cilium'
+  if (differences.length === 0) return `${when}, policies allow the same direct connections as today.`
+  return `${when}, policies newly block ${count('closes')} direct connections and newly allow ${count('opens')}; ${unchanged} are unchanged. Details: migrate policies`
 }
 
 /** More connections of one policy are counted. */

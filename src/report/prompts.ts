@@ -6,11 +6,12 @@ import type { Operator, StepAnswer, StepInfo } from '../engine/operator.ts'
 import { traitsOf } from '../library/builtin.ts'
 import { isOfStage } from '../model/earlier-releases/stages.ts'
 import { firstFew, withoutHowToAccept } from '../model/steps/finding.ts'
-import { stretchAfter } from './decisions.ts'
+import { questionBefore, stretchAfter } from './decisions.ts'
 import { movedText } from './event-text.ts'
+import { entriesOf } from './findings-text.ts'
 import { outageTexts } from './plan-phases.ts'
 import { listedSteps, stepNumber } from './plan-summary.ts'
-import { stepText } from './plan-text.ts'
+import { changesText, stepText } from './plan-text.ts'
 import type { Renderer } from './renderer.ts'
 import { paragraph, type TextOptions } from './table.ts'
 
@@ -56,16 +57,23 @@ export function guidedOperator(options: {
     undoCanary: (failure, question) => paused(() => askUndo(failure, question)),
   }
 
-  async function askStep(step: PlannedStep, info: StepInfo): Promise<StepAnswer> {
+  async function askStep(due: PlannedStep, info: StepInfo): Promise<StepAnswer> {
+    const { asked: step, first } = questionBefore(plan, due)
     const stretch = stretchAfter(plan, step.stepId)
     const later = outageTexts(stretch.steps).flatMap((one) =>
       paragraph(visible(one), text.width, '  Later steps interrupt ', '    '),
     )
-    write(`\n${[...stepQuestion(plan, step, info, text), ...later].join('\n')}\n`)
+    const about = (one: PlannedStep) => stepQuestion(plan, one, one === due ? info.tasks : [], text)
+    const own = first.length === 0 ? [] : ['If you agree, your runbook does this first:', ...first.flatMap(about)]
+    write(`\n${[...about(step), ...later, ...own].join('\n')}\n`)
     for (;;) {
-      const answer = await ask.select('Run this step?', stepChoices(step, info, stretch))
-      if (answer === 'go-on') {
-        agreed = stretch.steps.map(({ stepId }) => stepId)
+      const answer = await ask.select(
+        'Run this step?',
+        stepChoices(step, step === due ? info : { ...info, tasks: [] }, stretch),
+      )
+      if (answer === 'go' || answer === 'go-on') {
+        const covered = [...first, step, ...(answer === 'go' ? [] : stretch.steps)]
+        agreed = covered.map(({ stepId }) => stepId).filter((stepId) => stepId !== due.stepId)
         return 'go'
       }
       if (answer === 'rollback') {
@@ -76,7 +84,7 @@ export function guidedOperator(options: {
         continue
       }
       if (answer !== 'diff') return answer ?? 'stop'
-      write(`\n${stepText(plan, step, { ...text, maxDiffLines: Number.POSITIVE_INFINITY }).join('\n')}\n\n`)
+      write(`\n${changesText(plan, [...first, step], { ...text, maxDiffLines: Number.POSITIVE_INFINITY })}\n`)
     }
   }
 
@@ -119,6 +127,7 @@ export async function acceptsHarms(
     const lines = [
       ...row(harms.length === 1 ? 'Harm: ' : `Harm ${at + 1} of ${harms.length}: `, `${harm.detail}.`),
       ...row('  To avoid it: ', `${wholeFix({ ...harm, fix: withoutHowToAccept(harm.fix ?? '') })}.`),
+      ...entriesOf([harm]).map((entry) => `  Rule: ${entry}`),
     ]
     write(`\n${lines.join('\n')}\n`)
     const answer = await ask.select('Accept this harm?', [
@@ -140,13 +149,13 @@ export async function confirmsRollback(ask: Ask, question: string): Promise<bool
 }
 
 /** What the operator reads before a decision: the step, its reason, risk and rollback, without diffs. */
-function stepQuestion(plan: Plan, step: PlannedStep, info: StepInfo, text: TextOptions): string[] {
+function stepQuestion(plan: Plan, step: PlannedStep, tasks: StepInfo['tasks'], text: TextOptions): string[] {
   const summaries = {
     ...step,
     tasks: step.tasks.map((task) => ({ ...task, rendering: { summary: task.rendering.summary } })),
   }
   const [, ...about] = stepText(plan, summaries, { ...text, maxDiffLines: 0 })
-  const begun = info.tasks.filter(({ status }) => status !== 'pending')
+  const begun = tasks.filter(({ status }) => status !== 'pending')
   return [
     ...paragraph(
       visible(step.title),

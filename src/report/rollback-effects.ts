@@ -161,20 +161,30 @@ function agentOutages({ plan, state, undone }: Situation): Outage[] {
   })
 }
 
+/** The steps between which policies are not enforced: from `opening` to `enforcing`, and in a rollback from `reopening` to `closing`. */
+export function exposureOf({ steps, params }: Plan) {
+  const enforcing = named(steps, 'policies-on')
+  // With closed policies Cilium enforces them on its pods to the end.
+  const isClosed = Object(params).policies === 'closed'
+  return {
+    isClosed,
+    enforcing,
+    opening: steps.filter((step) => step !== enforcing && step.exposure !== undefined),
+    reopening: isClosed ? doing(steps, 'pods.way-back').findLast(({ tasks }) => tasks.length > 0) : enforcing,
+    // The last of these in a rollback makes kube-router enforce every policy again.
+    closing: doing(steps, 'policies.way-back', 'pods.way-back', 'k3s.restart-way-back').find(
+      ({ tasks }) => tasks.length > 0,
+    ),
+  }
+}
+
 function openSpan({ plan, state, undone }: Situation): RollbackEffects['open'] {
-  const enforcing = named(plan.steps, 'policies-on')
+  const { isClosed, enforcing, opening, reopening, closing } = exposureOf(plan)
   if (enforcing === undefined) return null
   const isEnforced = tasksOf(state, enforcing).flatMap(notUndone).length > 0
   if (isEnforced && !named(undone, enforcing.stepId)) return null
-  // The last of these in a rollback makes kube-router enforce every policy again.
-  const closing = doing(plan.steps, 'policies.way-back', 'pods.way-back', 'k3s.restart-way-back').find(
-    ({ tasks }) => tasks.length > 0,
-  )
-  const opening = plan.steps.filter((step) => step !== enforcing && step.exposure !== undefined)
   if (!isEnforced && (closing === undefined || actedSince(state, closing, opening).length === 0)) return null
-  // With closed policies Cilium enforces them on its pods to the end.
-  const isClosed = Object(plan.params).policies === 'closed'
-  const first = isClosed ? doing(undone, 'pods.way-back')[0] : named(undone, enforcing.stepId)
+  const first = reopening && named(undone, reopening.stepId)
   if (isEnforced && first === undefined) return null
   const from = isEnforced ? first : undefined
   const to = closing && named(undone, closing.stepId)

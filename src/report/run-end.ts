@@ -1,37 +1,41 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { flannelDatapath } from '../cluster/firewall/datapath.ts'
+import { flannelBridge } from '../cluster/flannel/names.ts'
+import type { Correction } from '../cluster/policies/correction.ts'
 import type { Plan } from '../engine/model.ts'
 import { nextCommandText } from '../engine/next-commands.ts'
 import type { JournalEntry } from '../engine/records.ts'
-import { foldState, type RunState } from '../engine/state.ts'
-import { outagesOf, type PairOutages } from '../evidence/outages/outages.ts'
+import { foldState, notUndone, type RunState } from '../engine/state.ts'
+import { outagesOf } from '../evidence/outages/outages.ts'
+import type { Facts } from '../model/facts/facts.ts'
+import { firstFew } from '../model/steps/finding.ts'
 import { restsSwitchedBack } from '../moves/checkpoints.ts'
-import { longestPodWaitMs } from '../moves/gentle-restart/new-pods.ts'
 import { afterSwitchBack, switchedBack } from '../moves/in-place/trial.ts'
 import { stageAtRest } from '../moves/stages/failed.ts'
 import type { Attempt } from '../traffic/probes/attempts.ts'
-import { lastVerdict } from './last-verdict.ts'
-import { expectedOf, isOverdue, type StepOutage, stepOutages, toTheApi } from './outages.ts'
+import { interruptedBy, type RunData, uninterruptedText } from './interrupted.ts'
+import { acceptedIn, lastVerdict } from './last-verdict.ts'
+import { expectedOf, isOverdue, meantSilences, type StepOutage } from './outages.ts'
+import { movesToCilium } from './plan-summary.ts'
 import { toDoText } from './status-text.ts'
 import { indentedTable, paragraph } from './table.ts'
 
-export interface RunEnd {
-  plan: Plan
-  /** Up to the end of the run or the rollback. */
-  journal: readonly JournalEntry[]
+export interface RunEnd extends Omit<RunData, 'pairs'> {
   attempts: readonly Attempt[]
-  /** As `outagesOf` takes it. */
-  silentFromMs(id: string): number | null
-  /** Pairs that also failed before the run. */
-  beforehand: readonly string[]
+  /** What the run recorded before its first change, and at its end. */
+  before: Facts | null
+  after: Facts | null
+  /** With the cluster's plans and runs. */
+  stateDir: string
 }
 
-/** The last lines of a run or a rollback: the verdict, what was interrupted, and what to do next. The report has the rest. */
+/** The last lines of a run or a rollback: the verdict, what was interrupted, what the owner has, and what to do next. */
 export function runEndText(end: RunEnd, width: number): string {
   const state = foldState(end.journal)
   const next = nextLines(end.plan, state, width).join('\n')
   const toDos = toDoText(state, width, endsWithRollback(end.journal) ? beginningOf(end.journal) : undefined)
-  return `\n${verdictText(end.journal, width)}${interruptedText(end, width)}${toDos}${handOverText(end.plan, state, width)}${next}\n`
+  return `\n${verdictText(end.journal, width)}${interruptedText(end, width)}${toDos}${state.finished === 'done' ? ownedText(end, state, width) : ''}${next}\n`
 }
 
 /** Under each heading. */
@@ -47,22 +51,37 @@ const verdictText = (journal: readonly JournalEntry[], width: number): string =>
     .map((line) => `${line}\n`)
     .join('')
 
-export const interruptedText = (end: RunEnd, width: number): string =>
-  `${interruptedLines(end, width).join('\n')}\n${podWaitText(end.journal)}`
-
-function podWaitText(journal: readonly JournalEntry[]): string {
-  const sinceMs = beginningOf(journal)
-  const longestMs = longestPodWaitMs(journal.filter(({ time }) => Date.parse(time) >= sinceMs))
-  return longestMs === null ? '' : `New pods waited up to ${duration(longestMs)} for their network.\n`
+/** What stays with the owner of the cluster after a run. */
+function ownedText(end: RunEnd, state: RunState, width: number): string {
+  const { plan, journal, stateDir } = end
+  const corrected = [...state.steps.values()]
+    .flatMap(({ tasks }) => [...tasks.values()].flatMap(notUndone))
+    .flatMap(({ change }): Pick<Correction, 'policy'>[] => Object(change).corrections ?? [])
+  const names = [...new Set(corrected.map(({ policy }) => policy))]
+  const accepted = acceptedIn(plan, journal)
+  const setsValues = plan.steps.some(({ stepId }) => /^(cilium-alone|policies-on|(.+-)?strategy)$/.test(stepId))
+  const rows = [
+    names.length > 0 && ['corrections', `of the NetworkPolicies ${firstFew(names, 5)}. Details: migrate policies`],
+    accepted.length > 0 && ['accepted harms', firstFew(accepted, 10)],
+    movesToCilium(plan) && ['firewall rules', `those for ${flannelsParts(end)} can go, once you need no rollback`],
+    setsValues && [
+      "Cilium's values",
+      'to manage Cilium with Flux, Argo CD or helm, use the files that this command writes: migrate export FOLDER. If you apply Helm values that lack some of the exported ones, pods can lose their network',
+    ],
+    ['folder to keep', `${stateDir}, with the inventory. A rollback needs both`],
+  ].filter((row) => row !== false)
+  const lines = rows.flatMap(([name = '', text = '']) => paragraph(visible(text), width, `  ${name.padEnd(17)}`))
+  return `You now have:\n${lines.join('\n')}\n`
 }
 
-/** After a run that has given Cilium its last values. */
-function handOverText({ steps }: Plan, { finished }: RunState, width: number): string {
-  const setsValues = steps.some(({ stepId }) => /^(cilium-alone|policies-on|(.+-)?strategy)$/.test(stepId))
-  if (finished !== 'done' || !setsValues) return ''
-  const text =
-    'To manage Cilium with Flux, Argo CD or helm, use the files that this command writes: migrate export FOLDER. If you apply Helm values that lack some of the exported ones, pods can lose their network.'
-  return `${paragraph(text, width).join('\n')}\n`
+function flannelsParts({ before, after }: RunEnd): string {
+  // Cilium's tunnel has flannel's port, unless it was given another.
+  const taken = Number(after?.kube.cilium.config?.['tunnel-port']) || 8472
+  const ports = (before ? flannelDatapath(before).listeners : []).filter(({ port }) => port !== taken)
+  return [
+    ...ports.map(({ port }) => `flannel's UDP port ${port}`),
+    `flannel's interfaces, such as ${flannelBridge},`,
+  ].join(' and for ')
 }
 
 const nextLines = (plan: Plan, state: RunState, width: number): string[] =>
@@ -92,98 +111,29 @@ function beginningOf(journal: readonly JournalEntry[]): number {
   return first === undefined ? 0 : Date.parse(first.time)
 }
 
-/** Those of what has just ended. A rollback counts only its own attempts, so that no outage of the run goes on in it. */
-export function ownOutages({ plan, journal, attempts, silentFromMs, beforehand }: RunEnd) {
-  const sinceMs = beginningOf(journal)
-  const pairs = outagesOf(
-    attempts.filter(({ atMs }) => atMs >= sinceMs),
-    silentFromMs,
-  )
-  const isOwn = ({ endMs }: { endMs: number | null }) => endMs === null || endMs >= sinceMs
-  const steps = stepOutages(plan, journal, pairs, beforehand).map((step) => ({
-    ...step,
-    lasted: step.lasted?.filter(isOwn) ?? null,
-  }))
-  return { pairs, steps }
+/** Of what has just ended. A rollback counts only its own attempts, so that no outage of the run goes on in it. */
+export function ownOutages(end: RunEnd) {
+  const sinceMs = beginningOf(end.journal)
+  const own = end.attempts.filter(({ atMs }) => atMs >= sinceMs)
+  const pairs = outagesOf(own, meantSilences(end.before, end.after))
+  return { pairs, ...interruptedBy({ ...end, pairs }, sinceMs) }
 }
 
-function interruptedLines(end: RunEnd, width: number): string[] {
-  const { pairs, steps } = ownOutages(end)
-  const probed = pairs.filter(({ workedAtFirst }) => workedAtFirst)
-  const api = apiRows(steps)
-  // The journal knows better how long the API was down than a few connections to it.
-  const connections = probed.filter(({ id }) => api.length === 0 || !toTheApi.test(id))
-  const rows = [...api, ...connectionRows(connections)]
-  if (rows.length === 0) {
-    if (probed.length === 0) return ['Interruptions were not measured.']
-    const count = probed.length === 1 ? 'the one probed connection' : `the ${probed.length} probed connections`
-    return [`No interruption on ${count}. Other connections were not measured.`]
-  }
-  return [
-    'Interrupted:',
-    ...indentedTable([...rows, ...(probed.length === 0 ? [['connections', 'not measured']] : [])], width),
-    ...longestLines(connections, width),
-    ...overdueLines(steps, width),
-  ]
+export function interruptedText(end: RunEnd, width: number): string {
+  const { rows, steps, probed, cut, podWaitMs } = ownOutages(end)
+  const cells = rows.map(({ name, value, note }) => [name, `${value} (${note})`])
+  if (probed.length === 0) cells.push(['connections', 'not measured'])
+  const longest = cut
+    .slice(0, 1)
+    .map(({ id, longestMs }) => `Longest: ${duration(longestMs)}, on a connection to ${id.slice(id.indexOf('>') + 1)}`)
+  const waited = podWaitMs === null ? [] : [`New pods waited up to ${duration(podWaitMs)} for their network.`]
+  return `${[
+    ...(rows.length === 0 ? [uninterruptedText(probed)] : ['Interrupted:', ...indentedTable(cells, width)]),
+    ...[...longest, ...overdueText(steps), ...waited].flatMap((text) => paragraph(visible(text), width, '', '  ')),
+  ].join('\n')}\n`
 }
 
-function apiRows(steps: readonly StepOutage[]): string[][] {
-  return steps.flatMap(({ lasted, expectedMs }) =>
-    (lasted ?? []).map(({ startMs, endMs, wayBack }) => {
-      if (endMs === null) return ['Kubernetes API', 'STILL DOWN']
-      const planned = wayBack || expectedMs === null ? '' : ` (planned: about ${duration(expectedMs)})`
-      return ['Kubernetes API', `down for ${duration(endMs - startMs)}${planned}`]
-    }),
-  )
-}
-
-/** By what stands before the colon of a pair's destination. Pods have nothing there. */
-const destinations: ReadonlyMap<string, string> = new Map([
-  ['service', 'Services'],
-  ['dns', 'DNS'],
-  ['ingress', 'ingresses'],
-  ['load-balancer', 'LoadBalancers'],
-  ['node-port', 'NodePorts'],
-  ['host-port', 'host ports'],
-  ['node', 'nodes'],
-  ['external', 'external hosts'],
-])
-
-function destinationOf({ id }: PairOutages): string {
-  if (toTheApi.test(id)) return 'Kubernetes API'
-  const kind = />([a-z-]+):/.exec(id)?.[1]
-  return kind === undefined ? 'pods' : (destinations.get(kind) ?? kind)
-}
-
-/** One row for each kind of destination, the longest outage first. */
-function connectionRows(pairs: readonly PairOutages[]): string[][] {
-  return [...Map.groupBy(pairs, destinationOf)]
-    .map(([name, all]) => {
-      const cut = all.filter(({ outages }) => outages.length > 0)
-      const longestMs = Math.max(...cut.flatMap(({ outages }) => outages.map(({ lengthMs }) => lengthMs)))
-      return { name, longestMs, cut: cut.length, all: all.length }
-    })
-    .filter(({ cut }) => cut > 0)
-    .toSorted((a, b) => b.longestMs - a.longestMs)
-    .map(({ name, longestMs, cut, all }) => [
-      name,
-      `up to ${duration(longestMs)} at a time, on ${cut} of ${all} probed connections`,
-    ])
-}
-
-function longestLines(pairs: readonly PairOutages[], width: number): string[] {
-  const [longest] = pairs
-    .flatMap(({ id, outages }) => outages.map(({ lengthMs }) => ({ id, lengthMs })))
-    .toSorted((a, b) => b.lengthMs - a.lengthMs)
-  if (longest === undefined) return []
-  const to = visible(longest.id.slice(longest.id.indexOf('>') + 1))
-  return paragraph(`Longest: ${duration(longest.lengthMs)}, on a connection to ${to}`, width, '', '  ')
-}
-
-/** Names and steps that are listed. The others are counted. */
-const listed = 3
-
-function overdueLines(steps: readonly StepOutage[], width: number): string[] {
+function overdueText(steps: readonly StepOutage[]): string[] {
   const overdue = steps
     .flatMap((step) => {
       const lengths = (step.pairs ?? [])
@@ -192,13 +142,6 @@ function overdueLines(steps: readonly StepOutage[], width: number): string[] {
       return lengths.length === 0 ? [] : [{ stepId: step.stepId, ms: Math.max(...lengths) }]
     })
     .toSorted((a, b) => b.ms - a.ms)
-    .map(({ stepId, ms }) => `${duration(ms)} in step ${visible(stepId)}`)
-  if (overdue.length === 0) return []
-  const rest = overdue.length > listed ? ` and ${overdue.length - listed} more` : ''
-  return paragraph(
-    `Interrupted for longer than the plan announced: ${overdue.slice(0, listed).join(', ')}${rest}`,
-    width,
-    '',
-    '  ',
-  )
+    .map(({ stepId, ms }) => `${duration(ms)} in step ${stepId}`)
+  return overdue.length === 0 ? [] : [`Interrupted for longer than the plan announced: ${firstFew(overdue)}`]
 }

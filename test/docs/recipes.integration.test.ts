@@ -1,5 +1,5 @@
 /** What the manual tells people to write and type, tried with the inventory that `init` writes for the cluster in examples/home. */
-import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
@@ -57,6 +57,7 @@ async function expectPlanned(recipe, file?: string, given = {}) {
   const plan = makePlan(runbook, options, answered, { id: 'recipe', cluster: facts.cluster })
   expect(plan.findings.filter(isBlocking)).toEqual([])
   expect(plan.steps).not.toEqual([])
+  return { plan, own }
 }
 
 const pages = ['README.md', ...globSync('docs/**/*.md').sort()]
@@ -92,6 +93,19 @@ test.each(blocks('ts').filter(({ text }) => /^import .*^export default/ms.test(t
   '$page: runbook %$ is planned',
   ({ text }) => expectPlanned({}, put('ours.ts', text)),
 )
+
+test("the library's first example applies a values file, and runs a local script just before the switch", async () => {
+  const first = (language: string) => blocks(language).find(({ page }) => page === 'docs/library.md').text
+  put('ours.ts', first('ts'))
+  put('cilium-values.yaml', 'kubeProxyReplacement: true')
+  chmodSync(put('announce.sh', '#!/bin/sh\necho ran > "$0.out"\n'), 0o700)
+  const { plan, own } = await expectPlanned(parse(first('yaml')))
+  expect(plan.steps.map(({ stepId }) => stepId).join(' ')).toMatch(/ announce switch .* services-values /)
+  const world = { ...access, inventory: { lifeboat: 's1' } }
+  const task = { remainingMs: () => 60_000, signal: new AbortController().signal }
+  await own[0].operation.apply(world, 'cluster', { before: false }, task)
+  expect([read(join(folder, 'announce.sh.out')), await own[0].question.ask(world, 'cluster')]).toEqual(['ran\n', true])
+})
 
 test.each(globSync('examples/*.ts').filter((file) => read(file).includes('export default')))(
   '%s is planned',

@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import type { Finding } from '../../src/engine/model.ts'
 import { checkOf, otherId } from '../../src/model/steps/finding.ts'
@@ -48,8 +49,8 @@ test('findings that differ only in the name of their node are one', () => {
   const other = check.on('s3').warns('s3 has two', 'set it on s3.')
   expect(short([...found, other]).slice(0, 5)).toEqual([
     'Warnings (2)',
-    '  - s1, s2: NODE has none, unlike s10',
-    '    To do: set it on NODE.',
+    '  - s1: s1 has none, unlike s10 (similar on s2)',
+    '    To do: set it on s1.',
     '  - s3: s3 has two',
     '    To do: set it on s3.',
   ])
@@ -110,16 +111,16 @@ test('the JSON is of its schema, and says whether a run would be refused', () =>
   expect(preflightJson('home', findings.slice(0, 5)).blocked).toBe(false)
 })
 
-test('a finding that differs between nodes only in figures is one warning, with each figure', () => {
+test('a finding that differs between nodes only in figures is one warning, and --verbose has each figure', () => {
   const disk = checkOf('etcd-disk', 'fast')
   const slow = [12, 31, 12, 40].map((ms, at) =>
     disk.on(`s${at + 1}`).warns(`99 % take ${ms} ms on s${at + 1}`, 'move it'),
   )
   const lines = (found: readonly Finding[], verbose = false) =>
     findingsText(found, { colour: false, width: 200, verbose }).filter((line) => /^(Warn| {2}-)/.test(line))
-  expect(lines(slow.slice(0, 2))).toEqual(['Warnings (1)', '  - s1, s2: 99 % take 12 / 31 ms on NODE'])
-  expect(lines(slow)[1]).toBe('  - s1, s3, s2 and 1 more: 99 % take 12 / 12 / 31 / … ms on NODE')
-  expect(lines(slow, true)[1]).toBe('  - s1, s3, s2, s4: 99 % take 12 / 12 / 31 / 40 ms on NODE')
+  expect(lines(slow.slice(0, 2))).toEqual(['Warnings (1)', '  - s1: 99 % take 12 ms on s1 (similar on s2)'])
+  expect(lines(slow)[1]).toBe('  - s1: 99 % take 12 ms on s1 (similar on s2, s3, s4)')
+  expect(lines(slow, true)[4]).toBe('  - s4: 99 % take 40 ms on s4')
 })
 
 test('findings of one node, or with other advice, stay apart', () => {
@@ -130,4 +131,29 @@ test('findings of one node, or with other advice, stay apart', () => {
     'Warnings (2)',
   )
   expect(count(port.warns('port 80'), port.warns('port 81'))).toBe('Warnings (2)')
+})
+
+test("a finding names its rule's entry, also if it is not the rule's first finding", () => {
+  for (const id of ['policies-same', 'policies-denial'])
+    expect(short([checkOf(id, 't').warns('d')])).toContain('    Rule: docs/reference/rules.md#policies-same')
+  expect(readFileSync('docs/reference/rules.md', 'utf8')).toContain('\n### policies-same\n')
+  expect(short([checkOf(otherId, 't').warns('d')]).join()).not.toContain('Rule:')
+})
+
+test('the last line does not repeat what a warning only suspects', () => {
+  expect(short([checkOf('policies-node-ports', 't').warns('d')]).at(-1)).toBe(
+    'Nothing blocks a run. Read the warning first.',
+  )
+})
+
+test('each accepted harm is counted and shown, also if two differ only in a figure', () => {
+  const accepted = (node: string, port: number) => ({
+    ...checkOf('port', 'open').on(node).notes(`port ${port} closes`),
+    accept: [`port:${port}`],
+  })
+  expect(short([accepted('s1', 80), accepted('s2', 81)]).slice(0, 3)).toEqual([
+    'Accepted in the inventory (2)',
+    '  - s1: port 80 closes',
+    '  - s2: port 81 closes',
+  ])
 })

@@ -46,6 +46,12 @@ test('a plan has the three counts', () => {
   )
 })
 
+test('without a difference, a plan counts nothing', () => {
+  expect(policiesLine({ corrections: [], comparison: { ...after.comparison, differences: [] } })).toBe(
+    'Under Cilium, policies allow the same direct connections as today.',
+  )
+})
+
 test('the JSON matches its schema', () => {
   const json = policiesJson(compared)
   expect(policiesSchema.parse(JSON.parse(JSON.stringify(json)))).toEqual(json)

@@ -1,3 +1,5 @@
+import { someFacts } from '../support/some-facts.ts'
+import { planOf } from './course.ts'
 import { describe, expect, test } from 'vitest'
 import type { JournalEntry, JournalRecord } from '../../src/engine/records.ts'
 import { runEndText } from '../../src/report/run-end.ts'
@@ -43,7 +45,7 @@ const probed = (id: string, from = 0, to = 0, seconds = 30): Attempt[] =>
     outcome: n / 2 >= from && n / 2 < to ? 'timeout' : 'ok',
   }))
 
-function end(history: History, attempts: Attempt[], beforehand: string[] = [], run = plan): string[] {
+function screen(history: History, attempts: Attempt[], beforehand: string[] = [], run = plan, records = {}): string {
   const journal = history.map(
     ([second, record], seq): JournalEntry => ({
       seq,
@@ -52,10 +54,17 @@ function end(history: History, attempts: Attempt[], beforehand: string[] = [], r
       ...record,
     }),
   )
-  return runEndText({ plan: run, journal, attempts, silentFromMs: () => null, beforehand }, 80)
+  const ended = { plan: run, journal, attempts, before: null, after: null, beforehand, stateDir: '/home/.migrate' }
+  return runEndText({ ...ended, ...records }, 80)
+}
+
+const owned = /^You now have:\n( .*\n)+/m
+/** Without what the owner now has. */
+const end = (...given: Parameters<typeof screen>): string[] =>
+  screen(...given)
+    .replace(owned, '')
     .trim()
     .split('\n')
-}
 
 const next = 'Next: migrate verify (compares with before), migrate report (all details)'
 
@@ -70,8 +79,8 @@ test('a run ends with what was interrupted, for how long, and what to do next', 
   expect(end([...begun, ...apiStopped, ...healthy, ...rest], attempts)).toEqual([
     'Interrupted:',
     '  Kubernetes API  down for 4 s (planned: about 1 min 30 s)',
-    '  pods            up to 4 s at a time, on 1 of 2 probed connections',
-    '  DNS             up to 2 s at a time, on 1 of 1 probed connections',
+    '  pods            up to 4 s at a time (1 of 2 probed connections)',
+    '  DNS             up to 2 s at a time (1 of 1 probed connections)',
     'Longest: 4 s, on a connection to shop/web:80',
     'Interrupted for longer than the plan announced: 2 s in step set-flags',
     next,
@@ -84,13 +93,13 @@ test('a single lost attempt, or a pair that failed before the run, is shown but 
     [...probed('a/x>b/y:80', 12, 12.5), ...probed('a/x>b/z:80', 12, 15)],
     ['a/x>b/z:80'],
   )
-  expect(lines[1]).toContain('on 2 of 2 probed connections')
+  expect(lines[1]).toContain('2 of 2 probed connections')
   expect(lines.join()).not.toContain('announced')
 })
 
 test('when nothing was interrupted, one line says so, but only if it was measured', () => {
   expect(end([...begun, ...rest], probed('a/x>b/y:80'))).toEqual([
-    'No interruption on the one probed connection. Other connections were not measured.',
+    'No interruption on the one probed connection.',
     next,
   ])
   expect(end([...begun, ...rest], [])[0]).toBe('Interruptions were not measured.')
@@ -108,7 +117,7 @@ test('a rollback does not repeat the outages of its run', () => {
 test('a rollback to a checkpoint says that the API is still down, and how to go on', () => {
   expect(end([...begun, ...apiStopped, ...rollback('stop-servers')], [])).toEqual([
     'Interrupted:',
-    '  Kubernetes API  STILL DOWN',
+    '  Kubernetes API  STILL DOWN (planned: about 1 min 30 s)',
     '  connections     not measured',
     'Next: the run is unfinished: migrate resume (or: migrate rollback)',
   ])
@@ -159,7 +168,7 @@ test('an outage that began in the run does not go on in its rollback', () => {
   const attempts = [...probed('a/x>b/y:80', 21, 55, 60), ...probed('a/x>b/z:80', 50, 52, 60)]
   expect(end([...begun, ...rest, ...rollback(null)], attempts).slice(0, 3)).toEqual([
     'Interrupted:',
-    '  pods  up to 2 s at a time, on 1 of 1 probed connections',
+    '  pods  up to 2 s at a time (1 of 1 probed connections)',
     'Longest: 2 s, on a connection to b/z:80',
   ])
 })
@@ -179,8 +188,8 @@ test('two attempts in a row are longer than announced, unless the line often los
 
 test('a run that has given Cilium its last values says how to hand it over, and its rollback does not', () => {
   const moving = { ...plan, steps: [...plan.steps, { ...plan.steps[0], stepId: 'cilium-alone' }] }
-  expect(end([...begun, ...rest], [], [], moving).join(' ')).toMatch(/To manage Cilium with .*migrate export FOLDER/)
-  expect(end([...begun, ...rest, ...rollback(null)], [], [], moving).join(' ')).not.toContain('export')
+  expect(screen([...begun, ...rest], [], [], moving)).toMatch(/to manage Cilium with .*migrate\s+export\s+FOLDER/s)
+  expect(screen([...begun, ...rest, ...rollback(null)], [], [], moving)).not.toContain('export')
 })
 
 test('the end gives the longest wait of a new pod, and a rollback only its own', () => {
@@ -193,4 +202,55 @@ test('the end gives the longest wait of a new pod, and a rollback only its own',
     'New pods waited up to 4 s for their network.',
   )
   expect(end([...run, ...rollback(null)], []).join()).not.toContain('New pods')
+})
+
+const task = (stepId: string) => ({ taskId: stepId, stepId, target: 'cluster' })
+const intent = (stepId: string, change = {}) =>
+  ({ kind: 'intent', ...task(stepId), change, undo: { how: '' } }) as const
+
+test('a move ends with the corrections, the accepted harms, the firewall rules that can go, and the folder to keep', () => {
+  const accepted = (name: string) => ({ level: 'warns', kind: 'note', title: 't', detail: 'd', accept: [name] })
+  const later: History = [
+    [2, intent('policies-corrected', { corrections: [{ policy: 'shop/web' }, { policy: 'shop/web' }] })],
+    [3, { kind: 'gate-passed', stepId: 'a', findings: [accepted('job-skipped:a/b')] }],
+  ]
+  const listed = (tunnelPort: string) => {
+    const after = someFacts()
+    after.kube.cilium.config = { 'tunnel-port': tunnelPort }
+    const run = { ...plan, findings: [accepted('cni-renamed:x')] }
+    return owned
+      .exec(screen([...begun, ...later, ...rest], [], [], run, { before: someFacts(), after }))[0]
+      .replace(/\n {3,}/g, ' ')
+  }
+  expect(listed('8473').trim().split('\n')).toEqual([
+    'You now have:',
+    '  corrections      of the NetworkPolicies shop/web. Details: migrate policies',
+    '  accepted harms   cni-renamed:x, job-skipped:a/b',
+    "  firewall rules   those for flannel's UDP port 8472 and for flannel's interfaces, such as cni0, can go, once you need no rollback",
+    '  folder to keep   /home/.migrate, with the inventory. A rollback needs both',
+  ])
+  expect(listed('8472'), "Cilium has flannel's port").not.toContain('8472')
+})
+
+test('a move that restarts pods, and its rollback, say how long policies were not enforced', () => {
+  const moving = planOf('k3s-flannel-to-cilium')
+  const opened: History = [...begun, [2, intent('policies-way-back')], [3, intent('kube-router-rules')]]
+  const run: History = [
+    ...opened,
+    [116, { kind: 'checkpoint', stepId: 'policies-on' }],
+    [120, { kind: 'run-finished' }],
+  ]
+  const back = (to: string | null, ...more: History): History => [
+    ...run,
+    [200, { kind: 'rollback-started', to, operator: 'o' }],
+    [201, { kind: 'undo-intent', ...task('policies-on'), intent: 3 }],
+    ...more,
+    [500, { kind: 'rollback-finished', to }],
+  ]
+  const said = (history: History) => end(history, [], [], moving).filter((line) => line.includes('NetworkPolicies'))
+  expect(said(run)).toEqual([expect.stringMatching(/not enforced for 1 min 53 s \(planned: about /)])
+  expect(said(back(null, [431, { kind: 'undone', ...task('policies-way-back'), intent: 2 }]))).toEqual([
+    '  NetworkPolicies  not enforced for 3 min 50 s (in the rollback)',
+  ])
+  expect(said(back('pods'))).toEqual([expect.stringContaining('STILL NOT ENFORCED')])
 })

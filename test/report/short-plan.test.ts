@@ -51,14 +51,13 @@ test('a policy that would cut off DNS is corrected, and gives nothing more to re
   expect(plan.findings.filter(({ id }) => id === 'policies-same')).toMatchObject([{ level: 'fine' }])
 })
 
-test('the summary says what was tested, as no warning, and does not promise every rollback', async () => {
+test('the summary says what was tested, as no warning', async () => {
   const plan = await homePlan()
   const tested = testedLine({ plan, facts }, inventory)
   const [summary] = planText(plan, { colour: false, width: 120, verbose: false, tested }).split('\n\n')
   // Which of the two it is follows from the records of the tests: test/packaging/gate.test.ts
   expect(tested).toMatch(/^closest to this cluster: \d servers?, VXLAN, K3s .+ and Cilium .+|no recorded move/)
   expect(summary.replaceAll(/\s+/g, ' ')).toContain(` tested ${tested}`)
-  expect(summary).toMatch(/^ +rollback +.*unless later cluster changes block it$/m)
   expect(testedLine({ plan: { ...plan, runbook: 'stuck-pods' }, facts }, inventory)).toBeUndefined()
 })
 

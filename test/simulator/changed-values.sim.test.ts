@@ -74,6 +74,6 @@ test('no run is finished for the same values, for another runbook, or in the mid
 
 test('at the end of a stage, the last line says which command takes which values', () => {
   const journal = moved.disk.journal.lines.map((line) => JSON.parse(line))
-  const end = { plan: planned.plan, journal, attempts: [], silentFromMs: () => null, beforehand: [] }
+  const end = { plan: planned.plan, journal, attempts: [], before: null, after: null, beforehand: [] }
   expect(runEndText(end, 300)).toMatch(/changed your values: migrate run\. .*began with: migrate resume/)
 })

@@ -5,6 +5,7 @@ import type { Diagnoses } from '../../evidence/diagnosis/diagnose.ts'
 import type { Advice, Figure, Point } from '../../evidence/diagnosis/diagnosis.ts'
 import { changeText, changeWords, failureText, moveText, verdictText } from '../failures-text.ts'
 import { mostNamed } from '../findings-text.ts'
+import { passedFindings } from '../last-verdict.ts'
 import { countFindings, sortFindings } from '../plan-summary.ts'
 import { html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
 import type { Measured, ReportData } from './report-data.ts'
@@ -90,7 +91,7 @@ ${manifest === undefined ? null : html`<details><summary>Manifest, for <code>kub
 
 /** Findings of the checks that passed during the run. If none was reached, those of the plan. */
 function checks({ plan, journal }: ReportData): Markup {
-  const passed = journal.flatMap((entry) => (entry.kind === 'gate-passed' ? entry.findings : []))
+  const passed = passedFindings(journal)
   const findings = sortFindings(passed.length > 0 ? passed : plan.findings)
   if (findings.length === 0) return html`<p>The run had no checks.</p>`
   const loud = findings.filter(({ level }) => level !== 'fine')

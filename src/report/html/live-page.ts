@@ -1,19 +1,18 @@
-import { duration } from '../../base/duration.ts'
 import { nextCommandText } from '../../engine/next-commands.ts'
-import { foldState, type RunState } from '../../engine/state.ts'
+import { foldState } from '../../engine/state.ts'
+import { interruptedBy, type RunData } from '../interrupted.ts'
 import { journalLine } from '../journal-text.ts'
-import { interruptions } from '../outages.ts'
-import { isEffective, listedSteps, rollbackOnlyIds, rollbackTitle, stepNumber, summarise } from '../plan-summary.ts'
-import { activeMs, isShown, runHistory } from '../run-history.ts'
+import { listedSteps, rollbackTitle, stepNumber } from '../plan-summary.ts'
+import { isShown } from '../run-history.ts'
 import { frame } from './frame.ts'
 import { html, Markup, notMeasured } from './html.ts'
-import type { RunData } from './report-data.ts'
-import { figuresMarkup, type KeyFigure, outcomeOf } from './summary.ts'
+import { downtimes, figuresMarkup, type KeyFigure, outcomeOf, took } from './summary.ts'
 import { timelineFigure } from './timeline.ts'
-import { clockTime, dateAndTime } from './times.ts'
+import { dateAndTime } from './times.ts'
 
 /** A run as it goes on. */
 export interface LiveRun extends RunData {
+  runId: string
   /** null: it does not go on. It has ended, or its process was killed. */
   nowMs: number | null
 }
@@ -37,7 +36,7 @@ source.addEventListener('end', () => source.close())
 `
 
 /** @param sections of liveSections */
-export const livePage = (run: Pick<RunData, 'plan' | 'runId'>, sections: string): string =>
+export const livePage = (run: Pick<LiveRun, 'plan' | 'runId'>, sections: string): string =>
   frame(
     `${run.plan.cluster}: run ${run.runId}`,
     html`<p class="lost missing" hidden><strong>This page is no longer updated.</strong> To follow the run again: <code>migrate report --live</code></p>
@@ -57,7 +56,7 @@ export function liveSections(run: LiveRun): string {
 ${nowMs === null ? outcomeOf(state) : running}
 <p class="quiet">${plan.runbook} · run ${run.runId} · since ${dateAndTime(Date.parse(state.startedAt ?? ''))} UTC</p>
 ${nowMs !== null || state.next.length === 0 ? null : notMeasured('The run has stopped, and does not continue by itself.', 'What you can do:', nextCommandText(state))}
-${figuresMarkup([lastStep(run), time(run), changes(run, state), controlPlane(run)])}
+${figuresMarkup([lastStep(run), took(run, nowMs), ...downtimes(interruptedBy(run))])}
 </header>
 <section><h2>Timeline</h2>
 ${timelineFigure(run, nowMs)}
@@ -78,51 +77,5 @@ function lastStep({ plan, journal }: LiveRun): KeyFigure {
     name: 'Step',
     value: `${stepNumber(plan, stepId)} of ${listedSteps(plan).length}`,
     note: last?.kind === 'undo-intent' ? `Undoing: ${rollbackTitle({ title })}` : title,
-  }
-}
-
-function time({ plan, journal, nowMs }: LiveRun): KeyFigure {
-  const lastMs = Date.parse(journal.at(-1)?.time ?? '')
-  return {
-    name: 'Time',
-    value: duration(activeMs(runHistory(plan, journal, nowMs))),
-    note: `The journal's last entry is of ${clockTime(lastMs)} UTC`,
-  }
-}
-
-function changes({ plan }: LiveRun, state: RunState): KeyFigure {
-  const rollbackOnly = rollbackOnlyIds(plan)
-  const statuses = [...state.steps.values()]
-    .filter(({ stepId }) => !rollbackOnly.has(stepId))
-    .flatMap(({ tasks }) => [...tasks.values()].map(({ status }) => status))
-  const failed = statuses.filter((status) => status === 'failed' || status === 'undo-failed').length
-  return {
-    name: 'Changes applied',
-    value: `${statuses.filter((status) => status === 'done').length} of ${summarise(plan).changes}`,
-    note: failed === 0 ? 'None failed' : html`<strong class="bad">${failed} failed</strong>`,
-  }
-}
-
-/** By the journal: it is written before the servers stop, and after they are back. */
-function controlPlane({ plan, journal, nowMs }: LiveRun): KeyFigure {
-  const name = 'Kubernetes API down'
-  const announced = plan.steps.filter(isEffective).flatMap(({ stepId, outage }) => {
-    const { lasts, expectedMs = 0 } = outage ?? {}
-    return lasts === undefined ? [] : [{ stepId, lasts, expectedMs }]
-  })
-  if (announced.length === 0) return { name, value: 'no', note: 'No step interrupts the API' }
-  const spans = announced.flatMap(({ stepId, lasts }) => interruptions(stepId, lasts, journal))
-  const untilMs = nowMs ?? Date.parse(journal.at(-1)?.time ?? '')
-  const totalMs = spans.reduce((sum, { startMs, endMs }) => sum + (endMs ?? untilMs) - startMs, 0)
-  const isDown = spans.some(({ endMs }) => endMs === null)
-  const announcedMs = announced.reduce((sum, { expectedMs }) => sum + expectedMs, 0)
-  return {
-    name,
-    value: isDown
-      ? html`<strong class="bad">for ${duration(totalMs)}</strong>`
-      : spans.length === 0
-        ? 'not yet'
-        : duration(totalMs),
-    note: `Announced: about ${duration(announcedMs)}`,
   }
 }

@@ -25,7 +25,7 @@ const shownLooks = Object.keys(looks) as Look[]
 
 /** Connectivity before and after in one picture, with the changes highlighted. */
 export function matrixSection(data: ReportData): Markup {
-  const source = sourceOf(data)
+  const source = lastCells(data)
   return html`<section id="connectivity"><h2>Connectivity</h2>
 ${source === null ? missing() : matrixFigure(source.cells, source.from)}
 </section>`
@@ -39,7 +39,8 @@ function missing(): Markup {
   )
 }
 
-function sourceOf({ baseline, verification, comparison, before, after }: ReportData) {
+/** The newest comparison of the pairs: that of `verify`, or else that of the run. */
+export function lastCells({ baseline, verification, comparison, before, after }: ReportData) {
   if (baseline !== null && verification !== null && comparison !== null) {
     const said = ({ evidence }: Measured) =>
       `${duration(evidence.untilMs - evidence.fromMs)} from ${dateAndTime(evidence.fromMs)} UTC`
@@ -130,22 +131,27 @@ function half({ from, to }: Cell, seen: Seen | null, when: string) {
   return { from, to, look: seen.look, sign, colour, title: shownText(`${from} → ${to}: ${when}: ${seen.text}`) }
 }
 
-function says(cells: readonly Cell[]): string {
+/** Of those that were tried before and after. */
+export function countCells(cells: readonly Cell[]) {
   const both = cells.filter(({ before, after }) => before !== null && after !== null)
   const count = (test: (cell: Cell) => boolean) => both.filter(test).length
-  if (both.length === 0) return `${cells.length} connections were tried before the run, and none after it.`
-  const worked = count(({ before }) => before?.look === 'works')
-  const kept = count(({ before, after }) => before?.look === 'works' && after?.look === 'works')
-  const refused = count(({ before, after }) => before?.look === 'refused' && after?.look === 'timeout')
-  return [
-    `${both.length} connections were tried before and after the run. ${worked} worked before, and ${kept === worked ? 'all of them' : `${kept} of them`} work after.`,
-    `Worse: ${count(({ change }) => change === 'worse')}. Better: ${count(({ change }) => change === 'better')}.`,
-    refused > 0
-      ? `Refused at once before, and timing out now: ${refused}. The timeouts are expected: kube-router rejects packets that a policy forbids, and Cilium drops them.`
-      : '',
-  ]
-    .filter((sentence) => sentence !== '')
-    .join(' ')
+  // Single lost attempts are no change.
+  const works = ({ after, change }: Cell) => change !== 'worse' && (after?.look === 'works' || after?.look === 'mixed')
+  return {
+    tried: both.length,
+    worked: count(({ before }) => before?.look === 'works'),
+    working: count((cell) => cell.before?.look === 'works' && works(cell)),
+    worse: count(({ change }) => change === 'worse'),
+    better: count(({ change }) => change === 'better'),
+    silenced: count(({ before, after }) => before?.look === 'refused' && after?.look === 'timeout'),
+  }
+}
+
+function says(cells: readonly Cell[]): string {
+  const { tried, worked, working, worse, better, silenced } = countCells(cells)
+  if (tried === 0) return `${cells.length} connections were tried before the run, and none after it.`
+  const timeouts = ` Refused at once before, and timing out now: ${silenced}. The timeouts are expected: kube-router rejects packets that a policy forbids, and Cilium drops them.`
+  return `${tried} connections were tried before and after the run. ${worked} worked before, and ${working === worked ? 'all' : working} of them work after. Worse: ${worse}. Better: ${better}.${silenced > 0 ? timeouts : ''}`
 }
 
 /** Pods by namespace and name, then nodes, Services, DNS names and external targets. */

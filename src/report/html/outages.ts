@@ -87,10 +87,10 @@ function pairFigure(data: ReportData): Markup {
     .toSorted((a, b) => b.longestMs - a.longestMs)
     .slice(0, mostShown)
     .toSorted((a, b) => (a.outages[0]?.startMs ?? 0) - (b.outages[0]?.startMs ?? 0))
-  const { pairs, working, interrupted, longestMs } = summarize(data.pairs)
+  const { pairs, working, interrupted } = summarize(data.pairs)
   const isAnyOpen = cut.some(({ outages }) => outages.at(-1)?.endMs === null)
   const says = [
-    `${pairs} connections were tried up to twice a second. ${working} worked at first, and ${interrupted} of these were interrupted, for ${duration(longestMs)} at most.`,
+    `${pairs} connections were tried up to twice a second. ${working} worked at first, and ${interrupted} of these were interrupted.`,
     interrupted > cut.length ? `The picture shows the ${cut.length} longest.` : '',
     'Times are from the clocks of the nodes.',
   ]

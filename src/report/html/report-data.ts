@@ -1,26 +1,14 @@
 import type { PolicyComparison } from '../../cluster/policies/compare.ts'
-import type { Plan } from '../../engine/model.ts'
-import type { JournalEntry } from '../../engine/records.ts'
 import type { PeriodsCompared } from '../../evidence/baseline/compare-periods.ts'
 import type { Evidence } from '../../evidence/baseline/evidence.ts'
 import type { Diagnoses } from '../../evidence/diagnosis/diagnose.ts'
-import type { PairOutages } from '../../evidence/outages/outages.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { JudgedFlows } from '../../traffic/judge/flows.ts'
-
-/** The run itself. */
-export interface RunData {
-  runId: string
-  plan: Plan
-  journal: readonly JournalEntry[]
-  /** Interruptions of the pairs that were tried during the run. */
-  pairs: readonly PairOutages[]
-  /** Pairs that also failed before the run. */
-  beforehand: readonly string[]
-}
+import type { RunData } from '../interrupted.ts'
 
 /** The data of a report. What was not measured is null or empty, and the report says so. */
 export interface ReportData extends RunData {
+  runId: string
   toolVersion: string
   /** ISO time. */
   madeAt: string

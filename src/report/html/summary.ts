@@ -1,37 +1,75 @@
 import { duration } from '../../base/duration.ts'
+import { isBlocking } from '../../engine/model.ts'
 import { foldState, type RunState } from '../../engine/state.ts'
 import type { Compared } from '../../evidence/baseline/compare-periods.ts'
-import { summarize } from '../../evidence/outages/outages.ts'
-import { longestPodWaitMs } from '../../moves/gentle-restart/new-pods.ts'
-import { lastVerdict, type VerdictGroup } from '../last-verdict.ts'
-import { recordedCells } from '../matrix-cells.ts'
-import { stepOutages } from '../outages.ts'
-import { listedSteps } from '../plan-summary.ts'
+import { isOfStage } from '../../model/earlier-releases/stages.ts'
+import { releaseOfPlan } from '../../run/kept-files.ts'
+import { api, interruptedBy, policies, type RunData, uninterruptedText } from '../interrupted.ts'
+import { acceptedIn, lastFindings, lastVerdict, type VerdictGroup } from '../last-verdict.ts'
+import { listedSteps, movesToCilium } from '../plan-summary.ts'
 import { activeMs, runHistory } from '../run-history.ts'
 import { standing } from '../status-text.ts'
 import { html, type Markup, type Part } from './html.ts'
+import { countCells, lastCells } from './matrix.ts'
 import type { ReportData } from './report-data.ts'
 import { fromTo } from './times.ts'
 
-/** The most important numbers. */
+/** What happened in a few sentences, and the most important numbers. */
 export function summary(data: ReportData): Markup {
   const { plan, journal } = data
   const state = foldState(journal)
   const began = journal.find(({ kind }) => kind === 'run-started')
   const fromMs = Date.parse(began?.time ?? '')
   const untilMs = Date.parse(journal.at(-1)?.time ?? '')
+  const interrupted = interruptedBy(data)
+  const doubt = doubtOf(journal, state)
+  const figures = [took(data), ...downtimes(interrupted), longestOutage(data, interrupted, doubt), kept(data, doubt)]
   return html`<header>
 <p class="kind">Report of a run</p>
 <h1>${plan.cluster}</h1>
 ${outcomeOf(state)}
+<p class="story">${story(data, state, interrupted).join(' ')}</p>
 ${verdictMarkup(lastVerdict(journal))}
 <p class="quiet">${plan.runbook} · run ${data.runId} · ${fromTo(fromMs, untilMs)} UTC${began?.kind === 'run-started' ? ` · by ${began.operator}` : ''}</p>
-${figuresMarkup([took(data), controlPlane(data), longestOutage(data), ...podWait(data), kept(data), ...compared(data)])}
+${figuresMarkup([...figures, ...compared(data)])}
 </header>`
 }
 
+type Interrupted = ReturnType<typeof interruptedBy>
+
+function story({ plan, journal }: ReportData, state: RunState, { rows, probed }: Interrupted): string[] {
+  const cilium = `Cilium ${releaseOfPlan(plan)?.version ?? ''}`.trim()
+  const tasks = [
+    ...(movesToCilium(plan) ? [`move the pods from flannel and kube-router to ${cilium}`] : []),
+    ...(plan.steps.some((step) => isOfStage(step) && step.phaseId !== 'move') ? ["change Cilium's values"] : []),
+  ]
+  const unfinished = state.direction === 'rollback' ? 'Its rollback is not finished' : 'It is not finished'
+  const end = state.finished === null ? unfinished : state.finished === 'done' ? 'It finished' : 'It was rolled back'
+  const found = lastFindings(journal)
+  const check = found.some(isBlocking)
+    ? ', and the last check failed'
+    : found.length > 0
+      ? ', and the last check of the traffic passed'
+      : ''
+  const accepted = acceptedIn(plan, journal)
+  return [
+    `This run was to ${tasks.join(', and to ') || `carry out the runbook ${plan.runbook}`}.`,
+    `${end}${check}.`,
+    rows.length === 0
+      ? uninterruptedText(probed)
+      : `Interrupted: ${rows.map(({ name, value }) => `${name}, ${value}`).join('; ')}.`,
+    accepted.length === 0 ? 'No harm was accepted.' : `Accepted harms: ${accepted.join(', ')}.`,
+  ]
+}
+
+/** Why the probes and records may not show how the cluster was left. */
+function doubtOf(journal: ReportData['journal'], { direction }: RunState): string | null {
+  if (lastFindings(journal).some(isBlocking)) return 'The last check failed'
+  return direction === 'rollback' ? 'The rollback is not finished' : null
+}
+
 const verdictMarkup = (groups: readonly VerdictGroup[]): Markup =>
-  html`${groups.map(({ heading, details, isBroken }) => html`<p>${isBroken ? html`<strong class="bad">${heading}</strong>` : html`<b>${heading}</b>`}</p><ul>${details.map((detail) => html`<li>${detail}</li>`)}</ul>`)}`
+  html`${groups.map(({ heading, details, isBroken }) => html`<p>${isBroken ? bad(heading) : html`<b>${heading}</b>`}</p><ul>${details.map((detail) => html`<li>${detail}</li>`)}</ul>`)}`
 
 /** How the run ended. */
 export function outcomeOf(state: RunState): Markup {
@@ -49,8 +87,9 @@ export interface KeyFigure {
   note: Part
 }
 
-function took({ plan, journal }: ReportData): KeyFigure {
-  const history = runHistory(plan, journal)
+/** @param nowMs the time, while the run goes on */
+export function took({ plan, journal }: RunData, nowMs: number | null = null): KeyFigure {
+  const history = runHistory(plan, journal, nowMs)
   const activeForMs = activeMs(history)
   const pausedMs = history.untilMs - history.fromMs - activeForMs
   const paused = pausedMs === 0 ? '' : `. Paused for ${duration(pausedMs)} more`
@@ -64,80 +103,48 @@ function took({ plan, journal }: ReportData): KeyFigure {
 
 const missing = (name: string, note: string): KeyFigure => ({ name, value: html`<span class="quiet">–</span>`, note })
 
-function controlPlane({ plan, journal, pairs, beforehand }: ReportData): KeyFigure {
-  const name = 'Kubernetes API down'
-  const announced = stepOutages(plan, journal, pairs, beforehand).filter(({ lasted }) => lasted !== null)
-  const lasted = announced.flatMap((outage) => outage.lasted ?? [])
-  const expectedMs = announced.reduce((sum, outage) => sum + (outage.expectedMs ?? 0), 0)
-  if (announced.length === 0) return restarts(name, { plan, journal })
-  const open = lasted.some(({ endMs }) => endMs === null)
-  const total = lasted.reduce((sum, { startMs, endMs }) => sum + ((endMs ?? startMs) - startMs), 0)
-  return {
-    name,
-    value: open ? 'not ended' : lasted.length === 0 ? 'never' : duration(total),
-    note: `${lasted.length > 1 ? `${lasted.length} times. ` : ''}Announced: about ${duration(expectedMs)}`,
-  }
-}
+const bad = (text: string): Markup => html`<strong class="bad">${text}</strong>`
 
-/** The API is down while its only server restarts. A restart ends later than that: it also waits for the node. */
-function restarts(name: string, { plan, journal }: Pick<ReportData, 'plan' | 'journal'>): KeyFigure {
-  const steps = plan.steps.filter(
-    ({ operation, outage, tasks }) => operation === 'k3s.restarted' && outage !== undefined && tasks.length > 0,
-  )
-  if (steps.length === 0) return missing(name, 'no step interrupts the API')
-  if (steps.some(({ tasks }) => tasks.length > 1)) return missing(name, 'servers restart one by one: see Interruptions')
-  const tries = runHistory(plan, journal).tasks.filter(
-    ({ stepId, end }) => steps.some((step) => step.stepId === stepId) && end !== 'undone' && end !== 'undo-failed',
-  )
-  if (tries.length === 0) return { name, value: 'never', note: 'the run has not restarted the server' }
-  if (tries.some(({ end }) => end !== 'done'))
-    return {
-      name,
-      value: 'not known',
-      note: 'the only server was restarted, and the end of that restart was not recorded',
-    }
-  const totalMs = tries.reduce((sum, { startMs, endMs }) => sum + endMs - startMs, 0)
-  const expectedMs = steps.reduce((sum, { outage }) => sum + (outage?.expectedMs ?? 0), 0)
-  return {
-    name,
-    value: `under ${duration(totalMs)}`,
-    note: `while the run restarted the only server. Announced: about ${duration(expectedMs)}`,
-  }
-}
-
-function longestOutage({ pairs, beforehand }: ReportData): KeyFigure {
-  const name = 'Longest interruption of a connection'
-  if (pairs.length === 0) return missing(name, 'not measured')
-  const { interrupted, working, longestMs } = summarize(pairs)
-  const too = pairs.filter(({ id, outages }) => outages.length > 0 && beforehand.includes(id)).length
-  const notOnly = too === 0 ? '' : `, and ${too} of them also failed before the run`
-  return {
-    name,
-    value: duration(longestMs),
-    note: `${interrupted} of ${working} connections were interrupted${notOnly}`,
-  }
-}
-
-function podWait({ journal }: ReportData): KeyFigure[] {
-  const longestMs = longestPodWaitMs(journal)
+/** Of the API, the policies and new pods. */
+export function downtimes({ rows, podWaitMs }: Interrupted): KeyFigure[] {
   const note = 'for its network, while K3s or Cilium restarted. Measured on the nodes'
-  return longestMs === null ? [] : [{ name: 'Longest wait of a new pod', value: duration(longestMs), note }]
+  return [
+    ...rows
+      .filter(({ name }) => name === api || name === policies)
+      .map((row) => (row.isOpen ? { ...row, value: bad(row.value) } : row)),
+    ...(podWaitMs === null ? [] : [{ name: 'Longest wait of a new pod', value: duration(podWaitMs), note }]),
+  ]
 }
 
-function kept({ before, after }: ReportData): KeyFigure {
+function longestOutage({ beforehand }: ReportData, { probed, cut }: Interrupted, doubt: string | null): KeyFigure {
+  const name = 'Longest interruption of a connection'
+  if (probed.length === 0) return missing(name, 'not measured')
+  const value = duration(cut[0]?.longestMs ?? 0)
+  if (doubt !== null) return { name, value: bad('not known'), note: `${doubt}. While the probes ran: ${value}` }
+  const all = probed.filter(({ outages }) => outages.length > 0)
+  const too = all.filter(({ id }) => beforehand.includes(id)).length
+  const notOnly = too === 0 ? '' : `, and ${too} of them also failed before the run`
+  return { name, value, note: `${all.length} of ${probed.length} connections were interrupted${notOnly}` }
+}
+
+function kept(data: ReportData, doubt: string | null): KeyFigure {
   const name = 'Connections that still work'
-  if (!before?.reachability || !after?.reachability) return missing(name, 'not recorded before and after')
-  const compared = recordedCells(before, after)
-  const workedBefore = compared.filter((pair) => pair.before?.look === 'works')
-  const worked = workedBefore.filter((pair) => pair.after !== null)
-  const untried = workedBefore.length - worked.length
-  const lost = worked.filter(({ change }) => change === 'worse').length
-  const meant = worked.filter(({ note }) => note !== '').length
-  const opened = compared.filter(({ change }) => change === 'better').length
+  // `verify` has watched the cluster since the journal's last entry.
+  if (data.comparison === null) {
+    const last = data.journal.findLast(
+      (one) => one.kind === 'rollback-started' || (one.kind === 'recorded' && one.name === 'after'),
+    )
+    if (doubt !== null) return { name, value: bad('not known'), note: doubt }
+    if (last?.kind === 'rollback-started') return missing(name, 'not counted since the rollback')
+    if (!data.before?.reachability || !data.after?.reachability) return missing(name, 'not recorded before and after')
+  }
+  const cells = lastCells(data)?.cells ?? []
+  const { worked, working, worse, better } = countCells(cells)
+  const other = worked - working - worse
   return {
     name,
-    value: `${worked.filter((pair) => pair.after?.look === 'works').length} of ${worked.length}`,
-    note: `${lost} lost, ${meant === 0 ? '' : `${meant} changed as planned or not known, `}${opened} new, of ${compared.length} tried${untried === 0 ? '' : `. ${untried} that worked before could not be tried again`}`,
+    value: worse > 0 ? bad(`${working} of ${worked}`) : `${working} of ${worked}`,
+    note: `${worse} worse, ${other > 0 ? `${other} changed as planned or not known, ` : ''}${better} better, of ${cells.length} tried`,
   }
 }
 
@@ -159,5 +166,5 @@ const changes = {
   fixed: 'fixed',
   better: 'better',
   same: 'the difference may be chance',
-  worse: html`<strong class="bad">worse</strong>`,
+  worse: bad('worse'),
 }

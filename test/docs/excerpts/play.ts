@@ -46,8 +46,6 @@ export const firstLines =
 
 export const firstParagraph: Cut = (lines) => lines.slice(0, lines.includes('') ? lines.indexOf('') : undefined)
 
-export const lastParagraph: Cut = (lines) => lines.slice(lines.lastIndexOf('') + 1)
-
 /** The last line that is not indented, with what follows it: how a command says why it stopped. */
 export const lastMessage: Cut = (lines) => lines.slice(lines.findLastIndex((line) => /^\S/.test(line)))
 

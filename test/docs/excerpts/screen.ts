@@ -51,6 +51,13 @@ const runsOf = (site: Site) =>
 
 const unmeasured = '[… what was interrupted, and for how long]'
 
+function endOf({ runs: [{ disk }] }: Site, run) {
+  const [before, after] = ['before', 'after'].map((name) =>
+    JSON.parse(disk.files[`records/${name}.json`]?.text ?? 'null'),
+  )
+  return { ...run, before, after, attempts: [], beforehand: [], stateDir: '/home/you/home-cluster/.migrate' }
+}
+
 /** Prints a question with its answers, and takes the yes that covers the most steps. */
 const sayingYes = (write: (text: string) => void): Ask => ({
   async select(message, choices) {
@@ -91,10 +98,7 @@ async function driven(story: Story, line: string, width: number): Promise<Screen
   const [run] = await runsOf(site)
   // The simulator's probes measure nothing, so the first line would only say that.
   if (site.thrown === undefined)
-    text += runEndText({ ...run, attempts: [], silentFromMs: () => null, beforehand: [] }, width).replace(
-      /^Interrupt.*/m,
-      unmeasured,
-    )
+    text += runEndText(endOf(site, run), width).replace(/^Interruptions were not.*/m, unmeasured)
   if (run !== undefined) text += leftOpenText(run.plan, run.state, width)
   if (site.thrown !== undefined) text += failureText(failureOf(site.thrown))
   return { text: text + table, exitCode: code }

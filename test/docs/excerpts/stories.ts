@@ -7,7 +7,6 @@ import {
   joined,
   lastLines,
   lastMessage,
-  lastParagraph,
   type ManualStory,
 } from './play.ts'
 
@@ -41,7 +40,7 @@ export const stories: Record<string, ManualStory> = {
         run: 'migrate resume',
         excerpts: {
           'commit-question': firstQuestion,
-          finished: lastParagraph,
+          finished: from(/^\[… what was interrupted/),
         },
       },
       { run: 'migrate rollback' },

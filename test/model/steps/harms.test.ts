@@ -18,7 +18,7 @@ test('a harm blocks until each of its names is accepted, and prints those that a
   })
   const accepted = withAccepted(harm, ['reset:b.yaml', 'reset:a.yaml'])
   expect(isBlocking(accepted)).toBe(false)
-  expect(shown(accepted)).toContain('Accepted in the inventory (1)\n  - two files are reset')
+  expect(shown(accepted)).toContain('Accepted in the inventory (2)\n  - two files are reset')
 })
 
 test('no name accepts a plain blocker, or a harm without names', () => {

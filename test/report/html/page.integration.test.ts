@@ -1,3 +1,5 @@
+import { outagesOf } from '../../../src/evidence/outages/outages.ts'
+import { interruptedText } from '../../../src/report/run-end.ts'
 import { createHash } from 'node:crypto'
 import { parseHTML } from 'linkedom'
 import { expect, test } from 'vitest'
@@ -42,11 +44,11 @@ test('fetches nothing and runs nothing: the page forbids everything but its own 
 test('the key figures of a recorded run', () => {
   expect(textOf(recordedRun, '.outcome')).toBe('Finished')
   expect(textOf(recordedRun, '.key')).toMatch(/Took 1 min 35 s 37 steps, 58 changes done\. Paused for 3\.8 s more/)
-  expect(textOf(recordedRun, '.key')).toMatch(/Kubernetes API down 4\.4 s Announced: about 1 min/)
+  expect(textOf(recordedRun, '.key')).toMatch(/Kubernetes API down for 4\.4 s planned: about 1 min/)
   expect(textOf(recordedRun, '.key')).toMatch(
     /Longest interruption of a connection 5\.5 s 16 of 18 connections were interrupted/,
   )
-  expect(textOf(recordedRun, '.key')).toMatch(/Connections that still work 33 of 33 0 lost, 0 new, of 60 tried/)
+  expect(textOf(recordedRun, '.key')).toMatch(/Connections that still work 33 of 33 0 worse, 0 better, of 60 tried/)
   expect(textOf(recordedRun, '#story figcaption')).toMatch(
     /58 changes on 4 nodes and in the API.*killed once, and the run was resumed/,
   )
@@ -54,17 +56,45 @@ test('the key figures of a recorded run', () => {
   expect(textOf(recordedRun, '#findings')).toMatch(/Checks of the run: 36 fine/)
 })
 
-test('with one server, the API was down for less time than its restart took', () => {
-  const [begun, ended] = ['intent', 'done'].map((kind) =>
-    oneServerRun.journal.findIndex((entry) => entry.kind === kind && entry.stepId === 'stop-servers'),
+test('it begins with what moved to what, whether that worked, what was interrupted, and what was accepted', () => {
+  expect(textOf(recordedRun, '.story')).toMatch(
+    /^This run was to move the pods from flannel and kube-router to Cilium.*\. It finished.*\. Interrupted: Kubernetes API, down for 4\.4 s; .*\. No harm was accepted\.$/,
   )
-  const tookMs = Date.parse(oneServerRun.journal[ended].time) - Date.parse(oneServerRun.journal[begun].time)
-  const before = (count: number) => ({ ...oneServerRun, journal: oneServerRun.journal.slice(0, count) })
-  expect(textOf(oneServerRun, '.key')).toContain(
-    `Kubernetes API down under ${duration(tookMs)} while the run restarted the only server. Announced: about 20 s`,
+  const findings = [{ level: 'warns', kind: 'note', title: 't', detail: 'd', accept: ['a:b', 'a:c'] }]
+  expect(textOf({ ...recordedRun, plan: { ...recordedRun.plan, findings } }, '.story')).toContain(
+    'Accepted harms: a:b, a:c.',
   )
-  expect(textOf(before(begun), '.key')).toContain('Kubernetes API down never')
-  expect(textOf(before(ended), '.key')).toContain('Kubernetes API down not known')
+})
+
+test('with one server, the API has the same figure as on the last screen', () => {
+  const beganMs = Date.parse(oneServerRun.journal[0].time)
+  const attempts = Array.from({ length: 60 }, (_, n) => ({
+    id: 'a/x>service:default/kubernetes:443',
+    atMs: beganMs + n * 500,
+    durationMs: 5,
+    outcome: n >= 20 && n < 29 ? 'refused' : 'ok',
+  }))
+  const data = { ...oneServerRun, attempts, pairs: outagesOf(attempts) }
+  const figure = /Kubernetes API +up to 4\.5 s at a time/
+  expect(interruptedText(data, 100)).toMatch(figure)
+  expect(textOf(data, '.key')).toMatch(figure)
+})
+
+test("after a rollback, the tiles do not show the run's last record as the present", () => {
+  const endMs = Date.parse(recordedRun.journal.at(-1).time)
+  const after = (...records: JournalRecord[]) => {
+    const all = [{ kind: 'rollback-started', to: null, operator: 'o' } as const, ...records]
+    return {
+      ...recordedRun,
+      journal: [...recordedRun.journal, ...all.map((one, at) => later(900 + at, endMs + 1000, one))],
+    }
+  }
+  const findings = [{ id: 'pairs-kept', level: 'blocks', title: 't', detail: 'nine pods are cut off' }]
+  const worse = after({ kind: 'rollback-finished', to: null, findings })
+  for (const data of [worse, after({ kind: 'stopped', reason: 'a1 starts no pods' })])
+    expect(textOf(data, '.key')).toMatch(/interruption of a connection not known .* still work not known/)
+  expect(textOf(worse, 'header')).toMatch(/It was rolled back, and the last check failed\..*nine pods are cut off/)
+  expect(textOf(after({ kind: 'rollback-finished', to: null }), '.key')).toContain('not counted since the rollback')
 })
 
 test('every change is there, with its whole diff', () => {
