@@ -24,8 +24,7 @@ export async function acceptAll(
   if (yes || harms.length === 0 || harms.some(({ accept }) => accept === undefined)) return false
   const write = (text: string) => process.stdout.write(text)
   write(`\n${visibleLines(head)}\n`)
-  if (!(await acceptsHarms(harms, { ask: promptAsk(new AbortController().signal), write, file, text: terminal })))
-    return false
+  if (!(await acceptsHarms(harms, { ask: promptAsk(), write, file, text: terminal }))) return false
   await addToAccept(file, [...new Set(harms.flatMap(({ accept = [] }) => accept))])
   return true
 }

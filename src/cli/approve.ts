@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import { InputError } from '../base/errors.ts'
 import { StoppedError } from '../engine/operator.ts'
 import { planText } from '../report/plan-text.ts'
+import { agrees } from '../report/prompts.ts'
 import { approve, approversOf, defaultKey } from '../run/approvals.ts'
 import { readPlan } from '../run/planning.ts'
 import { testedLine } from '../run/tested-line.ts'
@@ -30,21 +31,13 @@ export async function approvePlan(
     process.stdout.write(
       `${planText(plan, { ...terminal, verbose: false, tested })}\nEvery change as a diff: migrate plan --show ${path}${namedAgain(flags)} --diff\n`,
     )
-  if (!flags.yes) await confirm()
+  if (!flags.yes && !(await agrees(promptAsk(), 'Approve this plan?', { stop: 'No', go: 'Yes, it may run as shown' })))
+    throw new StoppedError('the plan was not approved', {
+      next: 'To read every change: migrate plan --show FILE --diff',
+    })
   const name = await approve(path, plan, approvals, flags.key ?? defaultKey())
   const approvers = await approversOf(path, plan, approvals)
   printResult(json, { kind: 'approved', planId: plan.id, by: name, approvers, needed: approvals.needed }, () => [
     `Approved as ${name}. ${path} has ${approvers.length} of ${approvals.needed} approvals: ${approvers.join(', ')}`,
   ])
-}
-
-async function confirm(): Promise<void> {
-  const answer = await promptAsk(new AbortController().signal).select('Approve this plan?', [
-    { value: 'no', name: 'No' },
-    { value: 'yes', name: 'Yes, it may run as shown' },
-  ])
-  if (answer !== 'yes')
-    throw new StoppedError('the plan was not approved', {
-      next: 'To read every change: migrate plan --show FILE --diff',
-    })
 }

@@ -1,11 +1,12 @@
 import type { Command } from 'commander'
+import type { z } from 'zod'
 import { duration } from '../base/duration.ts'
 import { FailedError } from '../base/errors.ts'
 import { openBaselines } from '../evidence/baseline/baselines.ts'
 import { evidenceText } from '../report/evidence-text.ts'
-import { baselineJson } from '../report/json-reports.ts'
+import type { baselineReportSchema } from '../report/json-reports.ts'
 import { noteLeftByTests } from '../run/connections.ts'
-import { commonOptions, inventoryOf } from './call.ts'
+import { commonOptions, inventoryOf, printResult } from './call.ts'
 import type { WatchFlags } from './options.ts'
 import { printNote } from './terminal.ts'
 import { watch } from './watching.ts'
@@ -21,10 +22,6 @@ export async function baseline(flags: WatchFlags & { flowsFor?: number }, self: 
     })
   }
   const file = await openBaselines(inventory.stateDir, inventory.cluster.name).save(evidence, 'baseline')
-  if (options.json) {
-    process.stdout.write(baselineJson({ file, endedEarly: early, evidence }))
-    return
-  }
   const watched = duration(evidence.untilMs - evidence.fromMs)
   const saved = early
     ? `Ended early. Saved the first ${watched} of ${duration(flags.duration)} in ${file}`
@@ -33,5 +30,6 @@ export async function baseline(flags: WatchFlags & { flowsFor?: number }, self: 
     ...(evidence.flows ? ['To see which flows Cilium would stop: migrate plan'] : []),
     'After the migration, compare the cluster with this baseline: migrate verify',
   ]
-  process.stdout.write(`${[...evidenceText(evidence, options.terminal.width), '', saved, ...next].join('\n')}\n`)
+  const report: z.input<typeof baselineReportSchema> = { kind: 'baseline', file, endedEarly: early, evidence }
+  printResult(options.json, report, () => [...evidenceText(evidence, options.terminal.width), '', saved, ...next])
 }

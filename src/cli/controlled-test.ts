@@ -1,3 +1,5 @@
+import type { KubeApi } from '../access/kube/api.ts'
+import type { Node } from '../access/ssh/node.ts'
 import { takeLocks } from '../engine/lock.ts'
 import { processInterrupts } from '../engine/operator.ts'
 import { controlledTest, lockName, resumeLeft } from '../evidence/diagnosis/controlled-test.ts'
@@ -5,26 +7,30 @@ import { diagnose } from '../evidence/diagnosis/diagnose.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { controlledTestReport, controlledTestText, stageText } from '../report/controlled-test-report.ts'
 import { diagnosisText } from '../report/diagnosis-text.ts'
-import { type Connections, locksForTest, systemClock } from '../run/connections.ts'
+import { connect, locksForTest, systemClock } from '../run/connections.ts'
 import { type CommonOptions, printResult } from './call.ts'
 import type { WatchFlags } from './options.ts'
-import { openForTest } from './session.ts'
+import { personAt, type Terminal } from './terminal.ts'
 import { watch } from './watching.ts'
 
-/** Resumes the CronJobs that a killed test left suspended. */
-export async function resumeCronJobs(inventory: Inventory, { json, terminal }: CommonOptions): Promise<void> {
-  await using cluster = openForTest(inventory, terminal)
+/** Calls `work` with the cluster locked. It may suspend CronJobs, and set a timer on the servers. */
+async function locked(
+  inventory: Inventory,
+  terminal: Terminal,
+  work: (kube: KubeApi, servers: Node[]) => Promise<void>,
+) {
+  await using cluster = connect(inventory, personAt(terminal), 'change')
   const locks = await takeLocks(await locksForTest(inventory, cluster, lockName))
-  try {
-    const names = await resumeLeft(cluster.kube, serversOf(inventory, cluster))
-    printResult(json, { kind: 'restored', cronJobs: names }, () => [stageText({ stage: 'resumed', names })])
-  } finally {
-    await locks.release()
-  }
+  const servers = inventory.nodes.filter(({ role }) => role === 'server').map(({ name }) => cluster.nodes.get(name))
+  await work(cluster.kube, servers).finally(() => locks.release())
 }
 
-const serversOf = (inventory: Inventory, { nodes }: Connections) =>
-  inventory.nodes.filter(({ role }) => role === 'server').map(({ name }) => nodes.get(name))
+/** Resumes the CronJobs that a killed test left suspended. */
+export const resumeCronJobs = (inventory: Inventory, { json, terminal }: CommonOptions): Promise<void> =>
+  locked(inventory, terminal, async (kube, servers) => {
+    const names = await resumeLeft(kube, servers)
+    printResult(json, { kind: 'restored', cronJobs: names }, () => [stageText({ stage: 'resumed', names })])
+  })
 
 /** Watches, suspends the CronJobs, watches again, and prints the comparison. */
 export async function testWithout(
@@ -34,12 +40,10 @@ export async function testWithout(
   flags: WatchFlags & { for: number },
 ): Promise<void> {
   using interrupts = processInterrupts(process)
-  await using cluster = openForTest(inventory, options.terminal)
-  const locks = await takeLocks(await locksForTest(inventory, cluster, lockName))
-  try {
+  await locked(inventory, options.terminal, async (kube, servers) => {
     const result = await controlledTest({
-      kube: cluster.kube,
-      servers: serversOf(inventory, cluster),
+      kube,
+      servers,
       clock: systemClock,
       cronJobs,
       forMs: flags.for,
@@ -54,7 +58,5 @@ export async function testWithout(
       '',
       ...controlledTestText(result, options.terminal),
     ])
-  } finally {
-    await locks.release()
-  }
+  })
 }

@@ -64,17 +64,10 @@ export function filesFor(
   repo: string,
   corrections = '',
 ): { files: ExportedFile[]; changing: ExportedFile[]; remarks: string[] } {
+  const reader = 'the tool that deploys your NetworkPolicies: their corrections'
   const ours = [
     ...exportedRelease(release, repo),
-    ...(corrections === ''
-      ? []
-      : [
-          {
-            name: 'policies.yaml',
-            text: corrections,
-            reader: 'the tool that deploys your NetworkPolicies: their corrections',
-          },
-        ]),
+    ...(corrections ? [{ name: 'policies.yaml', text: corrections, reader }] : []),
   ]
   const originals = [valuesFileOf(inventory), inventory.file]
   const isOriginal = (name: string) => isOneOf(join(folder, name), originals)
@@ -135,55 +128,27 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   const isExposed =
     claimsAddresses(parseYaml(release.values)) &&
     servicesAtNodes({ kube: await readKube(cluster.kube), nodes: {} }).length > 0
+  const warnings = [
+    application && 'These files have what helm has applied last. They lack what Argo CD has changed since.',
+    release.chartObject?.isAsInstalled === false &&
+      "These files describe the installed release. K3s' HelmChart object has other values, or another version.",
+    'path' in chart &&
+      `The inventory takes the chart from a file. The exported files name the repository ${repo} instead. If you use another repository, edit them.`,
+    isExposed &&
+      `ServiceLB publishes the nodes' addresses. Cilium ${dropsOtherPorts.first} and later can cut pods off from the nodes whose addresses it publishes.\nAdd defaultLBServiceIPAM: none to the values: docs/after-the-move.md#upgrade-cilium`,
+    relayWillExpire(parseYaml(release.values) ?? {}) &&
+      `${expiry.what}. argocd.yaml renews them. In the other files, ${expiry.instead}.`,
+    mayHaveSecrets(release) &&
+      'The values may contain secrets. If they do, encrypt these files before you put them into Git.',
+    release.chartObject &&
+      "K3s' helm controller manages Cilium now. Detach Cilium's release from K3s before Flux, Argo CD or helm takes over.\nRun these three commands together, and Cilium keeps running. The last command alone would uninstall Cilium:",
+  ]
+  const rows = files.map(({ name, reader }) => [name, `for ${reader}`])
   const lines = [
     `Wrote into ${visible(folder)}:`,
-    ...table(
-      files.map(({ name, reader }) => [name, `for ${reader}`]),
-      terminal.width,
-    ),
-    ...remarks.flatMap((remark) => ['', ...paragraph(visible(remark), terminal.width)]),
-    ...(application
-      ? ['', 'These files have what helm has applied last. They lack what Argo CD has changed since.']
-      : []),
-    ...(release.chartObject?.isAsInstalled === false
-      ? ['', "These files describe the installed release. K3s' HelmChart object has other values, or another version."]
-      : []),
-    ...('path' in chart
-      ? [
-          '',
-          ...paragraph(
-            `The inventory takes the chart from a file. The exported files name the repository ${repo} instead. If you use another repository, edit them.`,
-            terminal.width,
-          ),
-        ]
-      : []),
-    ...(isExposed
-      ? [
-          '',
-          `ServiceLB publishes the nodes' addresses. Cilium ${dropsOtherPorts.first} and later can cut pods off from the nodes whose addresses it publishes.`,
-          'Add defaultLBServiceIPAM: none to the values: docs/after-the-move.md#upgrade-cilium',
-        ]
-      : []),
-    ...(relayWillExpire(parseYaml(release.values) ?? {})
-      ? [
-          '',
-          ...paragraph(
-            `${expiry.what}. argocd.yaml renews them. In the other files, ${expiry.instead}.`,
-            terminal.width,
-          ),
-        ]
-      : []),
-    ...(mayHaveSecrets(release)
-      ? ['', 'The values may contain secrets. If they do, encrypt these files before you put them into Git.']
-      : []),
-    ...(release.chartObject
-      ? [
-          '',
-          "K3s' helm controller manages Cilium now. Detach Cilium's release from K3s before Flux, Argo CD or helm takes over.",
-          'Run these three commands together, and Cilium keeps running. The last command alone would uninstall Cilium:',
-          ...releaseFromK3s.map((line) => `  ${line}`),
-        ]
-      : []),
+    ...table(rows, terminal.width),
+    ...[...remarks.map(visible), ...warnings].flatMap((text) => (text ? ['', ...paragraph(text, terminal.width)] : [])),
+    ...(release.chartObject ? releaseFromK3s.map((line) => `  ${line}`) : []),
     ...correctionFindingsText(findings, terminal),
   ]
   process.stdout.write(`${lines.join('\n')}\n`)

@@ -14,6 +14,7 @@ import { progressText, readProgress } from '../fleet/progress.ts'
 import { type FleetStatus, readStatus } from '../fleet/status.ts'
 import { clustersText, groupLines, namesText, planText, statusText } from '../fleet/text.ts'
 import { runWorker } from '../fleet/worker.ts'
+import { agrees } from '../report/prompts.ts'
 import { paragraph } from '../report/table.ts'
 import { commonOptions, requireAnswers } from './call.ts'
 import { failureOf, failureText } from './failure.ts'
@@ -60,11 +61,7 @@ async function withDatabase(file: FleetFile, work: (database: Database) => Promi
 async function confirm(self: Command, question: string): Promise<void> {
   if (self.opts<Flags>().yes) return
   requireAnswers({}, commonOptions(self), ['fleet', ...(self.parent?.args ?? [])].join(' '))
-  const choices = [
-    { value: 'no', name: 'No' },
-    { value: 'yes', name: 'Yes' },
-  ]
-  if ((await promptAsk(new AbortController().signal).select(question, choices)) !== 'yes')
+  if (!(await agrees(promptAsk(), question, { stop: 'No', go: 'Yes' })))
     throw new StoppedError('nothing was changed', { next: 'migrate fleet status' })
 }
 

@@ -30,7 +30,7 @@ export async function rollBack(given: RollbackFlags, self: Command): Promise<voi
     process.stdout.write(text)
     if (flags.yes) return await job.work(context, person)
     // One question for the whole rollback: between two steps there is no good place to stop.
-    if (!(await confirmsRollback(promptAsk(new AbortController().signal), 'Roll back?')))
+    if (!(await confirmsRollback(promptAsk())))
       throw new StoppedError('nothing was rolled back', { next: 'To decide what to do, see docs/recovery.md' })
     // The rollback asks again only about harm that the preview has not named.
     const goOnWithout = async (cost: string) =>

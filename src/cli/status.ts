@@ -61,20 +61,16 @@ export async function status(flags: StatusFlags, command: Command): Promise<void
   const open = await openRollback(store).catch(noting("the run's plan"))
   const shown = flags.nodes ? await allNodes(inventory, open, options) : open && (await rollbackNow(inventory, open))
   const nodes = shown?.now && { nodes: shown.nodes }
-  if (json)
-    process.stdout.write(
-      printedJson({ ...statusOf(name, runs, lock?.owner ?? null), ...(flows && { flows }), ...now, ...nodes }),
-    )
-  else
-    process.stdout.write(
-      leftText(now?.left ?? [], terminal)
-        .map((line) => `${line}\n`)
-        .join('') +
-        statusText(name, runs, lock, terminal.width, { isRollbackShown: open !== null && Boolean(nodes), verbose }) +
-        (watched ? lastFlowsText(flows, terminal.width) : '') +
-        (await leftOpen(store, terminal.width)) +
-        (shown ? nodesText(shown, terminal) : ''),
-    )
+  const value = { ...statusOf(name, runs, lock?.owner ?? null), ...(flows && { flows }), ...now, ...nodes }
+  if (json) return void process.stdout.write(printedJson(value))
+  const parts = [
+    ...leftText(now?.left ?? [], terminal).map((line) => `${line}\n`),
+    statusText(name, runs, lock, terminal.width, { isRollbackShown: open !== null && Boolean(nodes), verbose }),
+    watched ? lastFlowsText(flows, terminal.width) : '',
+    await leftOpen(store, terminal.width),
+    shown ? nodesText(shown, terminal) : '',
+  ]
+  process.stdout.write(parts.join(''))
 }
 
 /** `status` must answer also if the run's plan is damaged, or a node wants a password. */

@@ -1,5 +1,6 @@
 import { StoppedError } from '../engine/operator.ts'
 import { catchesUp } from '../moves/checkpoints.ts'
+import { agrees } from '../report/prompts.ts'
 import { takeOverText } from '../report/take-over-text.ts'
 import type { Job } from '../run/jobs.ts'
 import type { CommonOptions } from './call.ts'
@@ -22,15 +23,14 @@ export async function confirmTakeOver<Flags extends DriveFlags>(
   if (!json) process.stdout.write(takeOverText(shown, terminal))
   const holder = isOwn ? null : move.holder
   if (flags.yes || (holder === null && forward === undefined)) return flags
-  const answer = await promptAsk(new AbortController().signal).select(
+  const [question, go] =
     holder === null
-      ? 'Continue with these steps?'
-      : 'Take over the move on this machine? First make sure that nobody else is working on it',
-    [
-      { value: 'stop', name: 'No, leave everything as it is' },
-      { value: 'go', name: holder === null ? 'Yes' : 'Yes, break the lock of the other run' },
-    ],
-  )
-  if (answer !== 'go') throw new StoppedError('nothing was changed', { next: 'To see what you can do: migrate status' })
+      ? ['Continue with these steps?', 'Yes']
+      : [
+          'Take over the move on this machine? First make sure that nobody else is working on it',
+          'Yes, break the lock of the other run',
+        ]
+  if (!(await agrees(promptAsk(), question, { stop: 'No, leave everything as it is', go })))
+    throw new StoppedError('nothing was changed', { next: 'To see what you can do: migrate status' })
   return holder === null ? flags : { ...flags, breakLock: holder.nonce }
 }

@@ -6,11 +6,11 @@ import { gather } from '../evidence/baseline/gather.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { watchLine } from '../report/watch-line.ts'
-import { systemClock } from '../run/connections.ts'
+import { connect, systemClock } from '../run/connections.ts'
 import { probeFamilies } from '../traffic/judge/paths.ts'
 import type { CommonOptions } from './call.ts'
 import type { WatchFlags } from './options.ts'
-import { openForProbing } from './session.ts'
+import { personAt } from './terminal.ts'
 
 interface Purpose {
   /** The pairs of an earlier time. Without them, pairs are chosen. */
@@ -36,7 +36,7 @@ export async function watch(
   interrupts.stop.addEventListener('abort', () => {
     if (!json) line.ending()
   })
-  await using cluster = openForProbing(inventory, terminal)
+  await using cluster = connect(inventory, personAt(terminal), 'probe')
   const everything = [...nodeFamilies, ...clusterFamilies].filter(
     (family) => !['reachability', 'probed', 'writes'].includes(family),
   )

@@ -4,6 +4,7 @@ import { type Compared, comparePeriods } from '../evidence/baseline/compare-peri
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { cronJobShares, reconcileCauses } from '../evidence/diagnosis/coincidence.ts'
 import type { TestResult, TestStage } from '../evidence/diagnosis/controlled-test.ts'
+import { probability, withInterval } from './numbers.ts'
 import { coloursOf, indentedTable, type TextOptions, wrap } from './table.ts'
 
 const rateSchema = z.object({
@@ -83,43 +84,33 @@ export function controlledTestReport({ cronJobs, before, during }: TestResult): 
 /** The progress of a test. */
 export function stageText({ stage, names }: TestStage): string {
   const list = visible(names.join(', '))
-  switch (stage) {
-    case 'found-left':
-      return `Resumed CronJobs that an earlier test left suspended: ${list}`
-    case 'watching':
-      return `Watching while these CronJobs run as usual: ${list}`
-    case 'suspended':
-      return `Suspended: ${list}`
-    case 'waiting':
-      return `Waiting for Jobs that are still running: ${list}`
-    case 'not-waited-for':
-      return `Watching now, although these Jobs still run: ${list}`
-    case 'resumed':
-      return names.length === 0
-        ? 'No test has left a CronJob suspended, so there is nothing to resume.'
-        : `Resumed: ${list}`
-  }
+  return {
+    'found-left': `Resumed CronJobs that an earlier test left suspended: ${list}`,
+    watching: `Watching while these CronJobs run as usual: ${list}`,
+    suspended: `Suspended: ${list}`,
+    waiting: `Waiting for Jobs that are still running: ${list}`,
+    'not-waited-for': `Watching now, although these Jobs still run: ${list}`,
+    resumed: list ? `Resumed: ${list}` : 'No test has left a CronJob suspended, so there is nothing to resume.',
+  }[stage]
 }
 
 /** The result of the test, in numbers and one sentence. */
 export function controlledTestText(result: TestResult, options: TextOptions): string[] {
   const { bold } = coloursOf(options.colour)
   const { failures, rejects, ...report } = controlledTestReport(result)
-  const figure = (value: number, [low, high]: readonly [number, number], unit: string) =>
-    `${value.toLocaleString('en')}${unit} (${low.toLocaleString('en')} to ${high.toLocaleString('en')})`
-  const row = (what: string, rate: Rate | null, unit: string) =>
-    rate === null
-      ? [what, 'not measured', '', '']
-      : [
-          what,
-          figure(rate.before, rate.beforeInterval, unit),
-          figure(rate.during, rate.duringInterval, unit),
-          `${rate.change}, p ${rate.p < 0.001 ? '< 0.001' : rate.p.toFixed(3)}`,
-        ]
+  const row = (what: string, rate: Rate | null, unit: string) => {
+    if (rate === null) return [what, 'not measured', '', '']
+    const [before, during] = [
+      withInterval(rate.before, rate.beforeInterval, unit),
+      withInterval(rate.during, rate.duringInterval, unit),
+    ]
+    return [what, before, during, `${rate.change}, ${probability(rate.p)}`]
+  }
   const counts = (what: string, { before, during }: Report['changes']) => [what, String(before), String(during), '']
   const share = cronJobShares(result.before)
     .filter(({ name }) => result.cronJobs.includes(name))
     .reduce((sum, one) => sum + one.share, 0)
+  const churn = `Before the suspension, ${Math.round(100 * share)} % of the pods that started or ended belonged to these CronJobs.`
   return [
     ...wrap(bold(visible(`Controlled test: ${result.cronJobs.join(', ')}`)), options.width),
     ...indentedTable(
@@ -133,21 +124,14 @@ export function controlledTestText(result: TestResult, options: TextOptions): st
       options.width,
     ),
     '',
-    ...wrap(visible(verdict(failures, Math.round(100 * share))), options.width),
+    ...wrap(`${verdicts[failures?.change ?? 'none']} ${churn}`, options.width),
   ]
 }
 
-function verdict(failures: Rate | null, sharePercent: number): string {
-  const churn = `Before the suspension, ${sharePercent} % of the pods that started or ended belonged to these CronJobs.`
-  if (failures === null) return `No result: failures were not measured both before and during the suspension. ${churn}`
-  switch (failures.change) {
-    case 'fixed':
-      return `Almost no attempt failed while these CronJobs were suspended, so they cause the failures. ${churn}`
-    case 'better':
-      return `Fewer attempts failed while these CronJobs were suspended, so they cause a part of the failures. ${churn}`
-    case 'worse':
-      return `More attempts failed while these CronJobs were suspended, so they do not cause the failures. ${churn}`
-    default:
-      return `The difference may be chance. Test for longer (--for 30m), or look for another cause. ${churn}`
-  }
+const verdicts = {
+  fixed: 'Almost no attempt failed while these CronJobs were suspended, so they cause the failures.',
+  better: 'Fewer attempts failed while these CronJobs were suspended, so they cause a part of the failures.',
+  worse: 'More attempts failed while these CronJobs were suspended, so they do not cause the failures.',
+  same: 'The difference may be chance. Test for longer (--for 30m), or look for another cause.',
+  none: 'No result: failures were not measured both before and during the suspension.',
 }

@@ -1,11 +1,11 @@
 import { duration } from '../base/duration.ts'
 import { visible, visibleLines } from '../base/visible.ts'
 import type { Diagnoses } from '../evidence/diagnosis/diagnose.ts'
-import type { Advice, Detail, Figure, Point } from '../evidence/diagnosis/diagnosis.ts'
+import type { Advice, Figure } from '../evidence/diagnosis/diagnosis.ts'
 import { firstFew } from '../model/steps/finding.ts'
 import { failuresText, moveText, verdictText } from './failures-text.ts'
 import { mostNamed } from './findings-text.ts'
-import { type Cell, type Colours, coloursOf, type TextOptions, table, wrap } from './table.ts'
+import { type Colours, coloursOf, indentedTable, section, type TextOptions, table, wrap } from './table.ts'
 
 type Diagnosis = Diagnoses['diagnoses'][number]
 
@@ -13,15 +13,12 @@ type Diagnosis = Diagnoses['diagnoses'][number]
 export function diagnosisText(found: Diagnoses, options: TextOptions): string[] {
   const { colour, width } = options
   const colours = coloursOf(colour)
-  const missing = table(
-    found.notMeasured.map((what) => ['-', visible(what)]),
-    width - 2,
-  )
+  const missing = found.notMeasured.map((what) => ['-', visible(what)])
   return [
-    ...wrap(verdictText(found), width).map((line) => colours.bold(line)),
+    ...wrap(verdictText(found), width).map(colours.bold),
     ...failuresText(found, options),
     ...found.diagnoses.flatMap((one, index) => ['', ...oneText(one, index + 1, colours, width)]),
-    ...(missing.length === 0 ? [] : ['', colours.bold('Not measured'), ...indented(missing)]),
+    ...section(colours.bold('Not measured'), indentedTable(missing, width)),
   ]
 }
 
@@ -30,38 +27,34 @@ const indented = (lines: readonly string[], by = 2) => lines.map((line) => (line
 function oneText(diagnosis: Diagnosis, number: number, colours: Colours, width: number): string[] {
   const inner = width - 3
   const style = { certain: colours.red, likely: colours.yellow, possible: colours.dim }[diagnosis.confidence]
-  const heading = wrap(visible(`${diagnosis.title} (${diagnosis.rule})`), inner)
-  const text = (content: string) => wrap(visible(content), inner)
-  const row = (name: string, content: string) => table([[{ text: name, style: colours.bold }, visible(content)]], inner)
-  // Without points of its own, a cause rests on the failures that stand above it.
-  const signs =
-    diagnosis.points.length === 0
-      ? []
-      : [
-          ...row('where', whereText(diagnosis)),
-          '',
-          colours.bold('Figures'),
-          ...indented(figuresText(diagnosis.figures, inner - 2)),
-          '',
-          colours.bold('Evidence'),
-          ...indented(pointsText(diagnosis.points, colours, inner - 2)),
-          ...(diagnosis.details ?? []).flatMap((detail) => ['', ...detailText(detail, colours, inner)]),
-          '',
-          ...row('Not the cause if', diagnosis.disproof),
-          '',
-        ]
-  const rest = [
-    ...heading.map((line) => colours.bold(line)),
-    ...table([[{ text: diagnosis.confidence, style }, `${sinceText(diagnosis)}${moveText(diagnosis.move)}`]], inner),
+  const { points, figures, details = [], advice } = diagnosis
+  const row = (name: string, content: string) => table([[name, visible(content)]], inner)
+  const part = (title: string, rows: string[][]) => section(colours.bold(visible(title)), indentedTable(rows, inner))
+  const holds = { true: colours.bold, false: colours.dim, unknown: colours.yellow }
+  const signs = [
     '',
-    ...text(diagnosis.what),
+    ...row(colours.bold('where'), whereText(diagnosis)),
+    ...part('Figures', figures.map(figureRow)),
+    ...part(
+      'Evidence',
+      points.map((one) => [holds[one.holds](one.holds), visible(one.claim), visible(one.figure)]),
+    ),
+    ...details.flatMap(({ title, head, rows }) =>
+      part(title, [head.map(visible).map(colours.dim), ...rows.map((cells) => cells.map(visible))]),
+    ),
     '',
-    ...signs,
-    colours.bold('What to do'),
-    ...indented(diagnosis.advice.flatMap((one) => adviceText(one, colours, inner - 2))),
-    ...(signs.length === 0 ? [] : ['', ...row('source', diagnosis.source)]),
+    ...row(colours.bold('Not the cause if'), diagnosis.disproof),
   ]
-  const [first = '', ...others] = rest
+  const [first = '', ...others] = [
+    ...wrap(visible(`${diagnosis.title} (${diagnosis.rule})`), inner).map(colours.bold),
+    ...row(style(diagnosis.confidence), `${sinceText(diagnosis)}${moveText(diagnosis.move)}`),
+    '',
+    ...wrap(visible(diagnosis.what), inner),
+    // Without points of its own, a cause rests on the failures that stand above it.
+    ...(points.length === 0 ? [] : signs),
+    ...section(colours.bold('What to do'), indented(advice.flatMap((one) => adviceText(one, colours, inner - 2)))),
+    ...(points.length === 0 ? [] : ['', ...row(colours.bold('source'), diagnosis.source)]),
+  ]
   return [`${number}. ${first}`, ...indented(others, 3)]
 }
 
@@ -81,42 +74,17 @@ export function figureValue({ value, unit }: Pick<Figure, 'value' | 'unit'>): st
   return unit.startsWith('/') ? `${shown}${unit}` : `${shown} ${unit}`
 }
 
-function figuresText(figures: readonly Figure[], width: number): string[] {
-  return table(
-    figures.map((figure) => [
-      visible(figure.what),
-      figureValue(figure),
-      figure.interval === undefined ? '' : `${number(figure.interval[0])} to ${number(figure.interval[1])}`,
-      figure.threshold === undefined ? '' : `limit: ${figureValue({ value: figure.threshold, unit: figure.unit })}`,
-    ]),
-    width,
-  )
-}
-
-function pointsText(points: readonly Point[], colours: Colours, width: number): string[] {
-  const cells: Record<Point['holds'], Cell> = {
-    true: { text: 'true', style: colours.bold },
-    false: { text: 'false', style: colours.dim },
-    unknown: { text: 'unknown', style: colours.yellow },
-  }
-  return table(
-    points.map(({ claim, holds, figure }) => [cells[holds], visible(claim), visible(figure)]),
-    width,
-  )
-}
-
-function detailText({ title, head, rows }: Detail, colours: Colours, width: number): string[] {
-  const cells = [
-    head.map((text) => ({ text: visible(text), style: colours.dim })),
-    ...rows.map((row) => row.map((text) => visible(text))),
-  ]
-  return [colours.bold(visible(title)), ...indented(table(cells, width - 2))]
-}
+export const figureRow = (figure: Figure): string[] => [
+  visible(figure.what),
+  figureValue(figure),
+  figure.interval?.map(number).join(' to ') ?? '',
+  figure.threshold === undefined ? '' : `limit: ${figureValue({ value: figure.threshold, unit: figure.unit })}`,
+]
 
 /** A manifest is indented evenly, so it is still valid YAML when copied. */
 function adviceText({ text, warning, command, manifest }: Advice, colours: Colours, width: number): string[] {
-  const rows: (string | Cell)[][] = [['-', visible(text)]]
-  if (warning !== undefined) rows.push(['!', { text: visible(warning), style: colours.yellow }])
+  const rows = [['-', visible(text)]]
+  if (warning !== undefined) rows.push(['!', colours.yellow(visible(warning))])
   const lines = table(rows, width)
   // Not wrapped, so it can be copied.
   if (command !== undefined) lines.push(`   ${colours.bold(`$ ${visible(command)}`)}`)

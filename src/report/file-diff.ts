@@ -2,7 +2,7 @@ import { structuredPatch } from 'diff'
 import { visible } from '../base/visible.ts'
 import type { FileDiff } from '../engine/model.ts'
 
-interface DiffText {
+export interface DiffText {
   subject: string
   added: number
   removed: number
@@ -32,6 +32,10 @@ export function unifiedDiff({ subject, before, after }: FileDiff): DiffText {
     lines: [`--- ${from}`, `+++ ${to}`, ...body].map((line) => visible(line.replaceAll('\t', '    '))),
   }
 }
+
+/** Those that change something. */
+export const realDiffs = (diffs: readonly FileDiff[] = []): DiffText[] =>
+  diffs.map(unifiedDiff).filter(({ added, removed }) => added + removed > 0)
 
 /** A side without lines starts one line earlier, as in `diff -u` and `patch`. */
 function range(start: number, lines: number): string {

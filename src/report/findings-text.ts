@@ -1,8 +1,8 @@
 import { visible } from '../base/visible.ts'
-import { CLUSTER, commandsByNode, type Finding, isBlocking } from '../engine/model.ts'
+import { CLUSTER, commandsByNode, type Finding, isBlocking, wholeFix } from '../engine/model.ts'
 import { rules } from '../library/rule-steps.ts'
 import { firstFew, otherId } from '../model/steps/finding.ts'
-import { coloursOf, counted, firstSentence, paragraph, type TextOptions, wrap } from './table.ts'
+import { coloursOf, counted, firstSentence, paragraph, spaced, type TextOptions, wrap } from './table.ts'
 
 interface FindingsOptions extends TextOptions {
   /** Lists the notes and the checks that passed, and gives every finding its check. Otherwise they are counted. */
@@ -35,7 +35,7 @@ function shapeOf({ finding, targets }: Group, at: number): string {
 }
 
 /** The same finding on several nodes, once with all its nodes. */
-export const equal = (findings: readonly Finding[]): Group[] =>
+const equal = (findings: readonly Finding[]): Group[] =>
   [...Map.groupBy(findings, textOf).values()].flatMap((same) =>
     same.slice(0, 1).map((finding) => ({ finding, targets: same.flatMap(({ target }) => target ?? []) })),
   )
@@ -153,8 +153,7 @@ export function findingsText(findings: readonly Finding[], options: FindingsOpti
       ? []
       : [[bold(style(`${heading} (${count})`)), ...found.flatMap((one) => findingLines(one, style, options))]],
   )
-  const commands = commandLines(findings, options)
-  if (commands.length > 0) groups.push(commands)
+  groups.push(commandLines(findings, options))
   const passed = passedChecks(findings)
   const counts = [
     ...(passed.length > 0 ? [`${counted(passed.length, 'check')} passed`] : []),
@@ -163,7 +162,7 @@ export function findingsText(findings: readonly Finding[], options: FindingsOpti
   const listed = passed.flatMap((title) => paragraph(title, width, '  ', '    ')).map(dim)
   if (counts !== '')
     groups.push(verbose ? [green(counts), ...listed] : [green(counts) + dim(' (--verbose lists them)')])
-  return groups.flatMap((lines, index) => (index === 0 ? lines : ['', ...lines]))
+  return spaced(groups)
 }
 
 /** Titles of checks that found nothing on any node. */
@@ -188,4 +187,26 @@ export function verdict(findings: readonly Finding[]): string {
   if (blocking > 0) return `Blocked: ${counted(blocking, 'finding')} must be fixed before a run.`
   if (warnings === 0) return 'Nothing blocks a run.'
   return `Nothing blocks a run. Read the ${warnings === 1 ? 'warning' : `${warnings} warnings`} first.`
+}
+
+const levels = ['blocks', 'unknown', 'warns', 'fine'] as const
+
+export const findingColumns = ['Expected', 'Level', 'On', 'Found', 'To do']
+
+/** For a page: what blocks comes first. `counts`: as in `1 blocks, 2 warns, 9 fine`. */
+export function findingTable(findings: readonly Finding[]): { counts: string; rows: string[][] } {
+  const groups = equal(findings.map((one) => ({ ...one, fix: wholeFix(one) ?? '' })))
+  const byLevel = levels.map((level) => groups.filter(({ finding }) => finding.level === level))
+  return {
+    counts: byLevel.flatMap(({ length }, at) => (length === 0 ? [] : `${length} ${levels[at]}`)).join(', '),
+    rows: byLevel
+      .flat()
+      .map(({ finding: { title, level, detail, fix = '' }, targets }) => [
+        title,
+        level,
+        targets.join(' '),
+        detail,
+        fix,
+      ]),
+  }
 }

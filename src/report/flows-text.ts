@@ -1,9 +1,11 @@
 /** The flows on Cilium in a few lines. */
+
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import type { JudgedFlow, JudgedFlows } from '../traffic/judge/flows.ts'
 import { dropText, flowCounts, isFailing } from '../traffic/judge/flows.ts'
 import { paragraph } from './table.ts'
+import { dateAndTime } from './times.ts'
 
 /** @param drops whether to list them too. `verify` has them among its findings */
 export function flowsText(
@@ -38,7 +40,9 @@ export function flowsText(
 /** For `status`, which contacts no node. */
 export function lastFlowsText(judged: JudgedFlows | null, width: number): string {
   if (judged === null) return '\nThe nodes record which flows Cilium drops. To see those flows: migrate verify\n'
-  const time = new Date(judged.untilMs).toISOString().slice(0, 16).replace('T', ' ')
-  const head = paragraph(`Flows as of ${time} UTC. To update this list: migrate verify`, width)
+  const head = paragraph(
+    `Flows as of ${dateAndTime(judged.untilMs).slice(0, -3)} UTC. To update this list: migrate verify`,
+    width,
+  )
   return `\n${[...head, ...flowsText(judged, width, { drops: true })].join('\n')}\n`
 }

@@ -24,10 +24,6 @@ export const baselineReportSchema = z.object({
   }),
 })
 
-export function baselineJson(report: Omit<z.input<typeof baselineReportSchema>, 'kind'>): string {
-  return printedJson({ kind: 'baseline', ...report })
-}
-
 const left = z
   .array(leftSchema)
   .exactOptional()
@@ -45,15 +41,8 @@ export const diagnosisReportSchema = z.object({
 })
 
 export function diagnosisJson({ cluster, fromMs, untilMs, facts }: Evidence, found: Diagnoses): string {
-  const report: z.infer<typeof diagnosisReportSchema> = {
-    kind: 'diagnose',
-    cluster,
-    fromMs,
-    untilMs,
-    ...found,
-    left: leftByRun(facts),
-  }
-  return printedJson(report)
+  const about = { kind: 'diagnose', cluster, fromMs, untilMs } as const
+  return printedJson({ ...about, ...found, left: leftByRun(facts) } satisfies z.infer<typeof diagnosisReportSchema>)
 }
 
 /** What `migrate preflight --json` prints: one object. */

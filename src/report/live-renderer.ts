@@ -52,10 +52,6 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, verb
     tick()
     queue = queue.then(() => next.begin())
   }
-  const say = (event: EngineEvent) => {
-    const text = eventText(event)
-    if (text !== null) print(text)
-  }
 
   const handle = (event: EngineEvent): void => {
     const text = eventText(event) ?? ''
@@ -72,18 +68,18 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, verb
         progress = ''
         undoTargets = new Map(event.steps.map(({ stepId, targets }) => [stepId, targets]))
         close()
-        say(event)
+        print(text)
         break
       case 'nodes-down': {
         const answers = (target: string) => !event.nodes.some(({ name }) => name === target)
         undoTargets = new Map([...undoTargets].map(([stepId, targets]) => [stepId, targets.filter(answers)]))
         close()
-        say(event)
+        print(text)
         break
       }
       case 'round-waiting':
         close()
-        if (undoing !== text) say(event)
+        if (undoing !== text) print(text)
         undoing = text
         break
       case 'round-started':
@@ -111,11 +107,11 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, verb
         display?.said(event.target, visible(event.message), event.remainingMs)
         break
       case 'node-awaited':
-        if (display === null) say(event)
+        if (display === null) print(text)
         else display.awaited(event.node, text)
         break
       case 'task-noted':
-        if (display === null) say(event)
+        if (display === null) print(text)
         else noted.push(text)
         display?.said(event.target, text)
         break
@@ -147,10 +143,8 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, verb
       case 'checkpoint':
         close()
         break
-      // The rows show it.
+      // The rows show a wave, and the question about a drift shows that.
       case 'wave-started':
-        break
-      // The question about it shows it.
       case 'drift':
         break
       // The final error shows the reason, and what to do next.
@@ -161,10 +155,10 @@ export function liveRenderer(stream: NodeJS.WriteStream, now: Now, { until, verb
       case 'run-finished':
       case 'rollback-finished':
         close()
-        say(event)
+        print(text)
         break
       default:
-        say(event)
+        if (text !== '') print(text)
     }
   }
   return {

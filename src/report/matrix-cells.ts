@@ -7,6 +7,7 @@ import { whyOf } from '../traffic/judge/verdict.ts'
 import { type AttemptClass, isConclusive } from '../traffic/probes/attempts.ts'
 import type { ReachabilityFacts } from '../traffic/probes/facts.ts'
 import { destinationText, type Path, pairText } from '../traffic/probes/pairs.ts'
+import { probability } from './numbers.ts'
 
 /** The result of a pair at one time. `mixed`: some attempts worked and some did not. */
 export type Look = 'works' | 'mixed' | 'refused' | 'timeout' | 'dns-failed' | 'unknown'
@@ -85,7 +86,7 @@ export function judgedCells(before: Tried, after: Tried, pairs: readonly PairCom
     const [cell, pair] = [cellOf(ends, before.get(key)?.seen ?? null, after.get(key)?.seen ?? null), verdicts.get(key)]
     if (pair === undefined) return cell
     const change = pair.verdict === 'worse' ? 'worse' : pair.verdict === 'fixed' ? 'better' : 'none'
-    const p = pair.correctedP === null ? '' : ` (p ${pair.correctedP < 0.001 ? '< 0.001' : pair.correctedP.toFixed(3)})`
+    const p = pair.correctedP === null ? '' : ` (${probability(pair.correctedP)})`
     return { ...cell, change, note: `${pair.note}${p}` }
   })
 }

@@ -9,13 +9,13 @@ export function nodeTable(
   changes: readonly string[] = [],
 ): string {
   const { bold, yellow } = coloursOf(colour)
-  const head = ['node', 'network', 'K3s', 'starts pods', 'left to do'].map((text) => ({ text, style: bold }))
+  const head = ['node', 'network', 'K3s', 'starts pods', 'left to do'].map(bold)
   const rows = nodes.map(({ name, network, k3s, startsPods, toDo }) => [
     visible(name),
     network === 'cilium' ? 'Cilium' : network,
     k3s,
     startsPods,
-    toDo === null ? 'nothing' : { text: visible(toDo), style: yellow },
+    toDo === null ? 'nothing' : yellow(visible(toDo)),
   ])
   const said = changes.length === 0 ? [] : [...changes.flatMap((one) => paragraph(visible(`${one}.`), width)), '']
   return `\n${[...said, ...table([head, ...rows], width)].join('\n')}\n`

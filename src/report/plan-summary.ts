@@ -12,7 +12,9 @@ import {
   type Target,
   type UndoNote,
 } from '../engine/model.ts'
+import { sum } from '../evidence/statistics/blocks.ts'
 import { isOfStage } from '../model/earlier-releases/stages.ts'
+import { firstFew } from '../model/steps/finding.ts'
 import { isRollbackNote } from '../model/steps/on-rollback.ts'
 
 /** The totals of a plan, for all output formats. */
@@ -47,19 +49,15 @@ export function summarise(plan: Plan): PlanSummary {
   const targets = new Set(
     changing.flatMap(({ tasks, unread = [] }) => [...tasks.map(({ target }) => target), ...unread]),
   )
-  const outages = new Map<string, number>()
-  for (const { outage } of plan.steps.filter(isEffective)) {
-    if (outage) outages.set(outage.what, (outages.get(outage.what) ?? 0) + outage.expectedMs)
-  }
   return {
     phases: new Set(listedSteps(plan).map((step) => step.phaseId)).size,
     steps: listedSteps(plan).length,
-    changes: changing.reduce((sum, step) => sum + step.tasks.length, 0),
+    changes: sum(changing.map(({ tasks }) => tasks.length)),
     nodes: [...targets].filter((target) => target !== CLUSTER),
     changesCluster: targets.has(CLUSTER),
     afterwards: plan.steps.flatMap(({ afterwards }) => afterwards ?? []),
     delays: [...new Set(changing.flatMap(({ delays }) => delays ?? []))],
-    outages: [...outages].map(([what, expectedMs]) => ({ what, expectedMs })),
+    outages: addedUp(listedSteps(plan).flatMap(({ outage }) => outage ?? [])),
     open: openSpans(plan.steps),
     estimatedMs: takesMs(plan.steps),
     pointsOfNoReturn: plan.steps.flatMap(({ stepId, pointOfNoReturn }) =>
@@ -69,13 +67,52 @@ export function summarise(plan: Plan): PlanSummary {
   }
 }
 
+export const addedUp = (outages: PlanSummary['outages']): PlanSummary['outages'] =>
+  [...Map.groupBy(outages, ({ what }) => what)].map(([what, same]) => ({
+    what,
+    expectedMs: sum(same.map(({ expectedMs }) => expectedMs)),
+  }))
+
+/** What a plan means for the cluster, in words. */
+export function consequencesOf(summary: PlanSummary) {
+  const [final] = summary.oneWay
+  const costs = summary.pointsOfNoReturn.map(({ from, why }) => `from ${from} on: ${why}`)
+  const why = final?.undo && 'impossible' in final.undo ? final.undo.impossible : ''
+  return {
+    afterwards: summary.afterwards,
+    interrupted: summary.outages.map(outageText),
+    delayed: summary.delays,
+    unprotected: summary.open.map(
+      ({ from, to, what, lastsMs }) => `${what}, from ${from} to ${to}, about ${duration(lastsMs)}`,
+    ),
+    rollback: final ? [...costs, `impossible from ${final.stepId} on: ${why}`] : ['undoes every step', ...costs],
+  }
+}
+
+export const outageText = ({ what, expectedMs }: PlanSummary['outages'][number]): string =>
+  `${duration(expectedMs)}: ${what}`
+
+/** What a person must know of a step, each with its name. */
+export function aboutStep(step: PlannedStep): [name: string, text: string][] {
+  return Object.entries({
+    why: step.why,
+    risk: step.risk,
+    rollback: step.undo && undoText(step.undo),
+    interrupts: step.outage && outageText(step.outage),
+    delays: step.delays,
+    unprotected: step.exposure,
+    'from here': step.pointOfNoReturn,
+    waves: step.waves?.some((size) => size > 1) ? `of ${firstFew(step.waves.map(String), 10)} nodes` : undefined,
+    'etcd up': step.membersUp,
+    guard: step.guard && guardText(step.guard),
+  }).filter((row): row is [string, string] => row[1] !== undefined)
+}
+
 /** An estimate is not exact to the second: from two minutes on it is rounded to minutes. */
 export const roughly = (ms: number): string => duration(ms < 120_000 ? ms : Math.round(ms / 60_000) * 60_000)
 
-export const estimateText = (ms: number): string => `about ${roughly(ms)}, plus the time for your answers`
-
 export function takesMs(steps: readonly PlannedStep[]): number {
-  return steps.filter(isEffective).reduce((sum, step) => sum + (step.takesMs ?? usualStepMs), 0)
+  return sum(steps.filter(isEffective).map((step) => step.takesMs ?? usualStepMs))
 }
 
 /** An exposure lasts until a step states the next one. The last one is the final state, so it is left out. */
@@ -131,7 +168,7 @@ export function undoText(undo: UndoNote): string {
 }
 
 /** What a guard does, on which nodes, and when. */
-export function guardText({ targets, timeMs, does }: Guard): string {
+function guardText({ targets, timeMs, does }: Guard): string {
   return `${targets.join(', ')}: if this machine can't reach a node for ${duration(timeMs)}, that node ${does}`
 }
 
@@ -150,22 +187,6 @@ export function alike(tasks: readonly PlannedTask[]): { targets: string[]; rende
     const [first] = group
     return first === undefined ? [] : [{ targets: group.map(({ target }) => target), rendering: first.rendering }]
   })
-}
-
-const order = ['blocks', 'unknown', 'warns', 'fine'] as const
-
-/** What blocks comes first. */
-export function sortFindings(findings: readonly Finding[]): Finding[] {
-  return [...findings].sort((a, b) => order.indexOf(a.level) - order.indexOf(b.level))
-}
-
-/** `1 blocks, 2 warn, 9 fine`. */
-export function countFindings(findings: readonly Finding[]): string {
-  const counts = order.map((level) => [level, findings.filter((finding) => finding.level === level).length] as const)
-  return counts
-    .filter(([, count]) => count > 0)
-    .map(([level, count]) => `${count} ${level}`)
-    .join(', ')
 }
 
 /** The order of steps and other parameters as `name: value`, for a heading. */

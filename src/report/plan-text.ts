@@ -1,18 +1,17 @@
-import stringWidth from 'string-width'
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import type { Plan, PlannedStep } from '../engine/model.ts'
 import { firstFew } from '../model/steps/finding.ts'
-import { unifiedDiff } from './file-diff.ts'
+import { realDiffs } from './file-diff.ts'
 import { findingsText, verdict } from './findings-text.ts'
 import { phaseLines } from './plan-phases.ts'
 import {
+  aboutStep,
   alike,
-  guardText,
+  consequencesOf,
   isBlocked,
   isEffective,
   listedSteps,
-  type PlanSummary,
   paramsText,
   placeText,
   rollbackOnlySteps,
@@ -21,7 +20,6 @@ import {
   shortDigest,
   summarise,
   targetsOf,
-  undoText,
   unreadText,
 } from './plan-summary.ts'
 import {
@@ -29,9 +27,9 @@ import {
   coloursOf,
   firstSentence,
   indentedTable,
-  padded,
   paragraph,
   shorten,
+  spaced,
   type TextOptions,
   wrap,
 } from './table.ts'
@@ -54,28 +52,22 @@ interface PlanOptions extends TextOptions {
 export function planText(plan: Plan, options: PlanOptions): string {
   const { width, verbose } = options
   const colours = coloursOf(options.colour)
-  const head = [colours.bold(visible(`Plan ${plan.id} for the cluster ${plan.cluster}`))]
+  const head = colours.bold(visible(`Plan ${plan.id} for the cluster ${plan.cluster}`))
   const isWhole = verbose || listedSteps(plan).length <= mostListedSteps
   // The runbook does not start from where the cluster stands, so only the reason matters.
   const isRefused = isBlocked(plan.findings) && plan.steps.every(({ kind }) => kind === 'gate')
-  const parts =
-    plan.steps.length === 0
-      ? [head, ['Nothing to do: the cluster is already as the runbook wants it.']]
-      : [
-          [...head, ...(isRefused ? [] : totals(plan, colours, options, isWhole))],
-          plan.findings.length === 0
-            ? []
-            : [...findingsText(plan.findings, options), ...wrap(verdict(plan.findings), width).map(colours.bold)],
-          ...(isRefused
-            ? []
-            : isWhole
-              ? [stepLines(plan, width, colours), rollbackLines(plan, width, colours)]
-              : [phaseLines(plan, options)]),
-        ]
-  return `${parts
-    .filter((part) => part.length > 0)
-    .map((part) => part.join('\n'))
-    .join('\n\n')}\n`
+  if (plan.steps.length === 0) return `${head}\n\nNothing to do: the cluster is already as the runbook wants it.\n`
+  const findings =
+    plan.findings.length === 0
+      ? []
+      : [...findingsText(plan.findings, options), ...wrap(verdict(plan.findings), width).map(colours.bold)]
+  const steps = isWhole
+    ? [stepLines(plan, width, colours), rollbackLines(plan, width, colours)]
+    : [phaseLines(plan, options)]
+  const parts = isRefused
+    ? [[head], findings]
+    : [[head, ...totals(plan, colours, options, isWhole)], findings, ...steps]
+  return `${spaced(parts).join('\n')}\n`
 }
 
 /** The phases show them all. */
@@ -89,86 +81,42 @@ function totals(plan: Plan, colours: Colours, { width, tested }: PlanOptions, is
     summary.changesCluster ? 'in the Kubernetes API' : '',
   ].filter((part) => part !== '')
   const params = paramsText(plan.params)
-  const rows = (name: string, texts: readonly string[], style?: Colours['yellow']) =>
-    texts.map((text, at) => [at === 0 ? name : '', { text: visible(text), ...(style && { style }) }])
+  const { afterwards, interrupted, delayed, unprotected, rollback } = consequencesOf(summary)
+  const rows = (name: string, texts: readonly string[], style = (text: string) => text) =>
+    texts.map((text, at) => [at === 0 ? name : '', style(visible(text))])
   const cut = (text: string) => (isWhole ? text : firstSentence(text))
-  const outages = summary.outages.map(({ what, expectedMs }) => `${duration(expectedMs)}: ${cut(what)}`)
-  const moreOutages = isWhole ? 0 : outages.length - shownOutages
+  const outages = interrupted.map(cut)
+  const more = isWhole ? [] : outages.splice(shownOutages)
+  if (more.length > 0) outages.push(`${outages.pop()}; and ${more.length} more, listed with the steps below`)
   const changes = `${summary.changes || 'none'} ${where.join(' and ')}`.trim()
-  const open = summary.open.map(
-    ({ from, to, what, lastsMs }) => `${what}, from ${from} to ${to}, about ${duration(lastsMs)}`,
-  )
   return indentedTable(
     [
       ...rows('runbook', [params === '' ? plan.runbook : `${plan.runbook} (${params})`]),
       ...rows('changes', [`${changes}, in about ${roughly(summary.estimatedMs)}`]),
-      ...rows('afterwards', summary.afterwards.map(cut), colours.yellow),
-      ...rows(
-        'interrupted',
-        moreOutages > 0
-          ? outages
-              .slice(0, shownOutages)
-              .with(-1, `${outages[shownOutages - 1]}; and ${moreOutages} more, listed with the steps below`)
-          : outages,
-        colours.yellow,
-      ),
-      ...rows('delayed', summary.delays, colours.yellow),
-      ...rows('unprotected', open, colours.yellow),
-      ...rows('rollback', rollback(summary)),
+      ...rows('afterwards', afterwards.map(cut), colours.yellow),
+      ...rows('interrupted', outages, colours.yellow),
+      ...rows('delayed', delayed, colours.yellow),
+      ...rows('unprotected', unprotected, colours.yellow),
+      ...rows('rollback', rollback),
       ...rows('tested', tested === undefined ? [] : [tested]),
     ],
     width,
   )
 }
 
-/** From which steps the run can be rolled back, and what that costs. */
-function rollback({ oneWay, pointsOfNoReturn }: PlanSummary): string[] {
-  const costs = pointsOfNoReturn.map(({ from, why }) => `from ${from} on: ${why}`)
-  if (oneWay.length === 0) return ['undoes every step', ...costs]
-  return [
-    ...costs,
-    ...oneWay
-      .slice(0, 1)
-      .map(
-        ({ stepId, undo }) => `impossible from ${stepId} on: ${undo && 'impossible' in undo ? undo.impossible : ''}`,
-      ),
-  ]
-}
-
-/** Narrower titles are hard to read. */
-const leastTitleWidth = 36
-
-/** The steps under their phases. A long title is wrapped. On a narrow screen, titles have their own lines. */
+/** The steps under their phases, each with its targets and with what makes it special: an outage, no rollback. */
 function stepLines(plan: Plan, width: number, colours: Colours): string[] {
   const listed = listedSteps(plan)
-  const rows = listed.map((step, index) => ({
-    step,
-    number: String(index + 1),
-    id: visible(step.stepId),
-    title: visible(step.title),
-    on: shorten(visible(targetsOf(step)), 20),
-    note: noteOf(step),
-  }))
-  const widest = (column: Exclude<keyof (typeof rows)[number], 'step'>) =>
-    Math.max(...rows.map((row) => stringWidth(row[column])))
-  const [numbers, ids, ons, notes] = [widest('number'), widest('id'), widest('on'), widest('note')]
-  const room = width - numbers - ids - ons - notes - 8
-  const titles = room < leastTitleWidth ? 0 : Math.min(room, widest('title'))
-  const indent = ' '.repeat(numbers + 2)
-  const lines = rows.flatMap(({ step, number, id, on, note }, index) => {
-    const title = wrap(visible(step.title), titles || width - indent.length - 2)
-    const [first = '', ...more] = titles === 0 ? ['', ...title] : title
-    const cells = [
-      number.padStart(numbers),
-      padded(id, ids),
-      ...(titles === 0 ? [] : [padded(first, titles)]),
-      padded(on, ons),
-      note,
+  const idWidth = Math.max(...listed.map(({ stepId }) => stepId.length))
+  const lines = listed.flatMap((step, index) => {
+    const notes = [
+      colours.dim(shorten(visible(targetsOf(step)), 20)),
+      ...(step.outage ? [colours.yellow(`interrupts ${duration(step.outage.expectedMs)}`)] : []),
+      ...(step.undo && 'impossible' in step.undo ? [colours.yellow('no rollback')] : []),
     ]
-    const below = indent + ' '.repeat(titles === 0 ? 2 : ids + 2)
-    const lines = [cells.join('  ').trimEnd(), ...more.map((text) => below + text)]
-    const isNew = step.phaseId !== listed[index - 1]?.phaseId
-    return [...(isNew ? [colours.cyan(visible(step.phaseTitle))] : []), ...lines]
+    const name = `${String(index + 1).padStart(String(listed.length).length)}  ${visible(step.stepId).padEnd(idWidth)}  `
+    const phase = step.phaseId === listed[index - 1]?.phaseId ? [] : [colours.cyan(visible(step.phaseTitle))]
+    return [...phase, ...paragraph(`${visible(step.title)} (${notes.join(', ')})`, width, name)]
   })
   return [colours.bold('Steps'), ...lines]
 }
@@ -178,16 +126,6 @@ function rollbackLines(plan: Plan, width: number, colours: Colours): string[] {
   const rows = rollbackOnlySteps(plan).map((step) => [visible(step.stepId), visible(rollbackTitle(step))])
   if (rows.length === 0) return []
   return [colours.bold('Only on rollback, in this order'), ...indentedTable(rows, width)]
-}
-
-/** What makes a step special: an outage, no rollback. */
-function noteOf(step: PlannedStep): string {
-  return [
-    step.outage === undefined ? '' : `interrupts ${duration(step.outage.expectedMs)}`,
-    step.undo !== undefined && 'impossible' in step.undo ? 'no rollback' : '',
-  ]
-    .filter((note) => note !== '')
-    .join(', ')
 }
 
 /** Every change of these steps as a diff, with the reason, risk and rollback of each step. */
@@ -205,19 +143,7 @@ export const digestsText = (plan: Plan): string =>
 export function stepText(plan: Plan, step: PlannedStep, options: DiffOptions): string[] {
   const colours = coloursOf(options.colour)
   const place = isEffective(step) ? `${placeText(plan, step.stepId)} ` : ''
-  const about = [
-    ['why', step.why],
-    ['risk', step.risk],
-    ['rollback', step.undo && undoText(step.undo)],
-    ['interrupts', step.outage && `${duration(step.outage.expectedMs)}: ${step.outage.what}`],
-    ['delays', step.delays],
-    ['unprotected', step.exposure],
-    ['from here', step.pointOfNoReturn],
-    ['waves', step.waves?.some((size) => size > 1) ? `of ${firstFew(step.waves.map(String), 10)} nodes` : undefined],
-    ['etcd up', step.membersUp],
-    ['guard', step.guard && guardText(step.guard)],
-  ] as const
-  const rows = about.flatMap(([name, text]) => (text === undefined ? [] : [[name, visible(text)]]))
+  const rows = aboutStep(step).map((row) => row.map(visible))
   const unread =
     step.unread === undefined ? [] : paragraph(visible(unreadText(step.unread)), options.width, '  ', '    ')
   return [
@@ -238,9 +164,7 @@ function taskText(
     ...paragraph(`${colours.cyan(visible(targets.join(', ')))}: ${visible(summary)}`, options.width, '  ', '    '),
     ...notes.map((note) => `      ${visible(note)}`),
   ]
-  for (const fileDiff of diffs) {
-    const diff = unifiedDiff(fileDiff)
-    if (diff.added + diff.removed === 0) continue
+  for (const diff of realDiffs(diffs)) {
     const shown = diff.lines.slice(0, options.maxDiffLines)
     const hidden = diff.lines.length - shown.length
     lines.push(`      ${diff.subject} (lines: -${diff.removed} +${diff.added})`)

@@ -7,7 +7,7 @@ import type { Corrected } from '../cluster/policies/corrections.ts'
 import type { Finding } from '../engine/model.ts'
 import { printedFindingSchema } from '../engine/records.ts'
 import { findingsText } from './findings-text.ts'
-import { coloursOf, type TextOptions, wrap } from './table.ts'
+import { coloursOf, section, type TextOptions, wrap } from './table.ts'
 
 /** What `migrate policies --json` prints. See schema/policies.json. */
 export const policiesSchema = z.object({
@@ -79,24 +79,22 @@ const mostConnections = 3
 export function policiesText(compared: Compared, { colour, width }: TextOptions): string[] {
   const { bold, red, yellow, green } = coloursOf(colour)
   const of = (effect: PolicyDifference['effect']) => compared.differences.filter((one) => one.effect === effect)
-  const section = (heading: string, list: readonly PolicyDifference[]) =>
-    list.length === 0 ? [] : ['', heading, ...list.flatMap((one) => differenceText(one, width))]
+  const listed = (one: PolicyDifference) => differenceText(one, width)
+  const by = compared.correctPolicies ? 'Corrected by the run' : 'Not corrected, because of correctPolicies: false'
   const [opens, closes] = [of('opens'), of('closes')]
   const corrected = [...Map.groupBy(compared.corrections, ({ policy }) => policy)]
   const incomplete = compared.incomplete.map(visible).join(', ')
   return [
     `${visible(compared.cluster)}: kube-router today, and Cilium after the move. NetworkPolicies: ${compared.policies}`,
-    ...section(bold(red(`Opens: refused today, allowed under Cilium (${opens.length})`)), opens),
-    ...section(bold(yellow(`Closes: allowed today, times out under Cilium (${closes.length})`)), closes),
-    ...(corrected.length === 0
-      ? []
-      : [
-          '',
-          bold(
-            `${compared.correctPolicies ? 'Corrected by the run' : 'Not corrected, because of correctPolicies: false'} (${corrected.length})`,
-          ),
-          ...corrected.map(([policy, some]) => `  ${visible(`${policy}: ${some.map(correctionText).join(', ')}`)}`),
-        ]),
+    ...section(bold(red(`Opens: refused today, allowed under Cilium (${opens.length})`)), opens.flatMap(listed)),
+    ...section(
+      bold(yellow(`Closes: allowed today, times out under Cilium (${closes.length})`)),
+      closes.flatMap(listed),
+    ),
+    ...section(
+      bold(`${by} (${corrected.length})`),
+      corrected.map(([policy, some]) => `  ${visible(`${policy}: ${some.map(correctionText).join(', ')}`)}`),
+    ),
     '',
     green(`Unchanged: ${compared.unchanged} connections`),
     ...(incomplete === ''

@@ -80,7 +80,7 @@ export function guidedOperator(options: {
         const preview = await rollbackPreview()
         write(`\n${preview.text}\n`)
         costs = preview.costs
-        if (await confirmsRollback(ask, 'Roll back?')) return answer
+        if (await confirmsRollback(ask)) return answer
         continue
       }
       if (answer !== 'diff') return answer ?? 'stop'
@@ -88,22 +88,16 @@ export function guidedOperator(options: {
     }
   }
 
-  async function askWithout(cost: string): Promise<boolean> {
-    write(`\n${paragraph(visible(cost), text.width, '', '').join('\n')}\n`)
-    const answer = await ask.select('Continue the rollback?', [
-      { value: 'go', name: 'Yes, continue' },
-      { value: 'stop', name: 'No, stop here. Repair the problem, then run the rollback again' },
-    ])
-    return answer === 'go'
+  function askWithout(cost: string): Promise<boolean> {
+    write(`\n${paragraph(visible(cost), text.width).join('\n')}\n`)
+    const no = 'No, stop here. Repair the problem, then run the rollback again'
+    return agrees(ask, 'Continue the rollback?', { go: 'Yes, continue', stop: no })
   }
 
-  async function askUndo(failure: string, question: string): Promise<boolean> {
+  function askUndo(failure: string, question: string): Promise<boolean> {
     write(`\n${visibleLines(maskKnownPatterns(failure))}\n`)
-    const answer = await ask.select(visible(question), [
-      { value: 'go', name: 'Yes, and then stop the run' },
-      { value: 'stop', name: 'No, leave everything as it is, so that I can look for the cause' },
-    ])
-    return answer === 'go'
+    const no = 'No, leave everything as it is, so that I can look for the cause'
+    return agrees(ask, visible(question), { go: 'Yes, and then stop the run', stop: no })
   }
 
   async function askDrift(step: PlannedStep, target: Target, moved: readonly Difference[]): Promise<'accept' | 'stop'> {
@@ -115,6 +109,12 @@ export function guidedOperator(options: {
     ])
     return answer ?? 'stop'
   }
+}
+
+/** Enter takes the answer that is written first. Ctrl-C is a no. */
+export async function agrees(ask: Ask, question: string, answers: Record<'go' | 'stop', string>): Promise<boolean> {
+  const choices = Object.entries(answers).map(([value, name]) => ({ value, name }))
+  return (await ask.select(question, choices)) === 'go'
 }
 
 /** One question for each harm. The first "no" ends them, and Ctrl-C is a no. */
@@ -130,23 +130,15 @@ export async function acceptsHarms(
       ...entriesOf([harm]).map((entry) => `  Rule: ${entry}`),
     ]
     write(`\n${lines.join('\n')}\n`)
-    const answer = await ask.select('Accept this harm?', [
-      { value: 'stop', name: 'No, stop here' },
-      { value: 'go', name: visible(`Yes, and add to accept in ${file}: ${firstFew(harm.accept ?? [])}`) },
-    ])
-    if (answer !== 'go') return false
+    const go = visible(`Yes, and add to accept in ${file}: ${firstFew(harm.accept ?? [])}`)
+    if (!(await agrees(ask, 'Accept this harm?', { stop: 'No, stop here', go }))) return false
   }
   return true
 }
 
-/** The question below the preview of a rollback. Ctrl-C is a no. */
-export async function confirmsRollback(ask: Ask, question: string): Promise<boolean> {
-  const answer = await ask.select(question, [
-    { value: 'stop', name: 'No, leave everything as it is' },
-    { value: 'go', name: 'Yes, roll back' },
-  ])
-  return answer === 'go'
-}
+/** The question below the preview of a rollback. */
+export const confirmsRollback = (ask: Ask): Promise<boolean> =>
+  agrees(ask, 'Roll back?', { stop: 'No, leave everything as it is', go: 'Yes, roll back' })
 
 /** What the operator reads before a decision: the step, its reason, risk and rollback, without diffs. */
 function stepQuestion(plan: Plan, step: PlannedStep, tasks: StepInfo['tasks'], text: TextOptions): string[] {

@@ -6,7 +6,7 @@
 import type { Outage, Plan, PlannedStep, Target } from '../engine/model.ts'
 import { notUndone, type RunState } from '../engine/state.ts'
 import { isRestart, restartsAgents } from '../rollback/rounds/goal.ts'
-import { usualStepMs } from './plan-summary.ts'
+import { addedUp, usualStepMs } from './plan-summary.ts'
 
 export interface RollbackEffects {
   outages: Pick<Outage, 'what' | 'expectedMs'>[]
@@ -51,11 +51,7 @@ export function rollbackEffects(
   const now = { plan, state, undone }
   const asInRun = undone.filter(interruptsAgain).flatMap(({ outage }) => outage ?? [])
   const all = [...apiOutages(now), ...asInRun, ...podOutages(now), ...agentOutages(now)]
-  const outages = [...Map.groupBy(all, ({ what }) => what)].map(([what, alike]) => ({
-    what,
-    expectedMs: alike.reduce((sum, { expectedMs }) => sum + expectedMs, 0),
-  }))
-  return { outages, lasting: lasting(now), open: openSpan(now) }
+  return { outages: addedUp(all), lasting: lasting(now), open: openSpan(now) }
 }
 
 /** The undo of the switch, or of a person's step, interrupts what the step did. */
@@ -195,25 +191,20 @@ function openSpan({ plan, state, undone }: Situation): RollbackEffects['open'] {
       : 'NetworkPolicies are not enforced: every pod can reach every other',
     from: from?.stepId ?? null,
     to: to?.stepId ?? null,
-    lastsMs: meanwhile.reduce((sum, step) => sum + undoMs(step), 0),
+    lastsMs: meanwhile.reduce((sum, step) => sum + undoMs(step, step.on), 0),
   }
 }
 
-/** How long the undo of a step usually takes. */
-function undoMs({ operation, on, waves, takesMs = usualStepMs, outage }: Undone): number {
-  switch (operation) {
-    case 'cilium.installed':
-    case 'node.on-cilium':
-      return takesMs
-    case 'k3s.stopped':
-      return outage?.expectedMs ?? usualStepMs
-    case 'cilium.reconnect-way-back':
-      return 40_000
-    case 'k3s.restart-way-back':
-      return Math.min(on.length, waves?.length ?? on.length) * 35_000
-    case 'pods.way-back':
-      return on.length * 7_000
-    default:
-      return usualStepMs
+/** How long the undo of a step usually takes. Rounded from the runs of docs/measurements.md#a-rollback-after-the-end. */
+export function undoMs({ operation = '', waves, takesMs, outage }: PlannedStep, on: readonly Target[]): number {
+  const byOperation: Record<string, number | undefined> = {
+    'cilium.installed': takesMs,
+    'node.on-cilium': takesMs,
+    'k3s.stopped': outage?.expectedMs,
+    'cilium.reconnect-way-back': 40_000,
+    'k3s.restart-way-back': Math.min(on.length, waves?.length ?? on.length) * 35_000,
+    'pods.way-back': on.length * 7_000,
+    'stage.agents-way-back': 60_000,
   }
+  return byOperation[operation] ?? usualStepMs
 }

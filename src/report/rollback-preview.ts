@@ -16,9 +16,10 @@ import { switchedTo } from '../rollback/rounds/observed.ts'
 import { questionsAbout } from '../rollback/rounds/questions.ts'
 import { isUrgent, partsOf, urgentLookMs } from '../rollback/rounds/rounds.ts'
 import { findingsText } from './findings-text.ts'
-import { roughly, undoText } from './plan-summary.ts'
+import { roughly } from './plan-summary.ts'
 import { breaksAtSwitch } from './rollback-breaks.ts'
-import { rollbackEffects } from './rollback-effects.ts'
+import { rollbackEffects, undoMs } from './rollback-effects.ts'
+import { undoLines } from './rollback-text.ts'
 import { coloursOf, firstSentence, indentedTable, paragraph, type TextOptions } from './table.ts'
 
 export interface Preview {
@@ -39,9 +40,6 @@ interface Expected {
   step: Placed
   targets: Target[]
 }
-
-/** Rounded from runs of the programs that docs/measurements.md#a-rollback-after-the-end names. */
-const usualMs = { restart: 35_000, stage: 60_000, uninstall: 30_000, step: 2_000 }
 
 /** A journal can still have the switch open, as after a take-over. To repeat it changes nothing. */
 const changesNothing = ({ step, round }: Work): boolean =>
@@ -97,10 +95,7 @@ function whatHappens(expected: readonly Expected[], { goal, outlook }: Preview):
 }
 
 function interruptions(preview: Preview, expected: readonly Expected[]): string[] {
-  const undone = expected.map(({ step, targets }) => ({
-    stepId: step.stepId,
-    intents: targets.map((target) => ({ target })),
-  }))
+  const undone = expected.map(({ step, targets }) => ({ ...step, intents: targets.map((target) => ({ target })) }))
   const losesQuorum = costsOf(preview).some((cost) => cost.includes('quorum'))
   const lines = rollbackEffects(preview.plan, preview.state, undone).outages.map(({ what, expectedMs }) => {
     if (losesQuorum && what.includes('API')) return 'the API, as the warning says'
@@ -113,11 +108,8 @@ function interruptions(preview: Preview, expected: readonly Expected[]): string[
   return lines.length === 0 ? ['no traffic'] : [...new Set(lines)]
 }
 
-function takesMs({ step, targets }: Expected): number {
-  if (isRestart(step)) return Math.min(targets.length, step.waves?.length ?? targets.length) * usualMs.restart
-  if (restartsAgents(step) || step.place === 'trial-values') return usualMs.stage
-  return step.place === 'release' ? usualMs.uninstall : usualMs.step
-}
+const usualMs: Partial<Record<Place, number>> = { 'trial-values': 60_000, release: 30_000 }
+const takesMs = ({ step, targets }: Expected): number => usualMs[step.place] ?? undoMs(step, targets)
 
 export function previewText(preview: Preview, { colour, width, verbose }: TextOptions & { verbose: boolean }): string {
   const { runId, state, goal, to, outlook, findings } = preview
@@ -139,14 +131,12 @@ export function previewText(preview: Preview, { colour, width, verbose }: TextOp
   const steps = [...(isHeldUp ? [heldUp] : []), ...whatHappens(expected, preview)]
   const takes = `about ${roughly(expected.reduce((sum, one) => sum + takesMs(one), 0))}`
   const rows = [
-    ['now', { text: visible(`${now}.`), ...(broken.length > 0 && { style: yellow }) }],
+    ['now', broken.length > 0 ? yellow(visible(`${now}.`)) : visible(`${now}.`)],
     ['next', steps.map((text, at) => visible(steps.length > 1 ? `${at + 1}. ${text}` : text)).join('\n')],
     ['interrupts', interruptions(preview, expected).map(visible).join('\n')],
     ['takes', isHeldUp ? `${takes}, after that wait` : takes],
   ]
-  const listed = expected.flatMap(({ step: { stepId, undo }, targets }) =>
-    paragraph(visible(`${stepId} on ${targets.join(' ')}: ${undo ? undoText(undo) : ''}`), width, '  ', '    '),
-  )
+  const listed = expected.flatMap(({ step, targets }) => undoLines(step, targets, width))
   const later = [...new Set(goal.steps.flatMap(({ stepId }) => laterRunOf(stepId) ?? []))]
   const runs = later.length === 0 ? `run ${runId}` : `runs ${[...later, runId].join(', ')}`
   const mayFallShort = !goal.isFlannel && preview.offersFlannel && broken.length > 0

@@ -1,12 +1,11 @@
-import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
-import type { Finding, Plan } from '../engine/model.ts'
+import type { Finding, Plan, PlannedStep } from '../engine/model.ts'
 import type { RunState } from '../engine/state.ts'
 import type { RollbackStep } from '../engine/undo.ts'
 import { furtherText, type NothingToUndo } from '../run/rollback-runs.ts'
 import { findingsText } from './findings-text.ts'
-import { roughly, undoText } from './plan-summary.ts'
+import { outageText, roughly, undoText } from './plan-summary.ts'
 import { type RollbackEffects, rollbackEffects } from './rollback-effects.ts'
 import { coloursOf, indentedTable, paragraph, type TextOptions, wrap } from './table.ts'
 
@@ -31,14 +30,15 @@ export function rollbackText(
   const colours = coloursOf(colour)
   const effects = effectRows(rollbackEffects(plan, state, steps)).map(([name, text]) => [
     name,
-    { text: visible(text), style: colours.yellow },
+    colours.yellow(visible(text)),
   ])
-  const undone = steps.flatMap(({ stepId, intents }) => {
-    const undo = plan.steps.find((step) => step.stepId === stepId)?.undo
-    const targets = [...new Set(intents.map(({ target }) => target))].join(' ')
-    const text = visible(`${stepId} on ${targets}: ${undo === undefined ? '' : undoText(undo)}`)
-    return wrap(text, width - 4).map((line, index) => `${index === 0 ? '  ' : '    '}${line}`)
-  })
+  const undone = steps.flatMap(({ stepId, intents }) =>
+    undoLines(
+      plan.steps.find((step) => step.stepId === stepId) ?? { stepId },
+      intents.map(({ target }) => target),
+      width,
+    ),
+  )
   return `${[
     ...wrap(title, width).map(colours.bold),
     ...indentedTable(effects, width),
@@ -48,6 +48,13 @@ export function rollbackText(
     ...(findings.length === 0 ? [] : ['', ...findingsText(findings, { colour, width, verbose: false })]),
   ].join('\n')}\n`
 }
+
+export const undoLines = (
+  { stepId, undo }: Pick<PlannedStep, 'stepId' | 'undo'>,
+  on: string[],
+  width: number,
+): string[] =>
+  paragraph(visible(`${stepId} on ${[...new Set(on)].join(' ')}: ${undo ? undoText(undo) : ''}`), width, '  ', '    ')
 
 /** The harms that a "yes" covers. */
 export const harmsText = (harms: readonly Finding[], { colour, width }: TextOptions): string =>
@@ -59,11 +66,8 @@ export const harmsText = (harms: readonly Finding[], { colour, width }: TextOpti
 const afterwards = 'until you resume the run or roll back further'
 
 function effectRows({ outages, lasting, open }: RollbackEffects): [string, string][] {
-  const rows = outages.map(({ what, expectedMs }): [string, string] => [
-    'interrupted',
-    `${duration(expectedMs)}: ${what}`,
-  ])
-  for (const what of lasting) rows.push(['interrupted', `${what}, ${afterwards}`])
+  const interrupted = [...outages.map(outageText), ...lasting.map((what) => `${what}, ${afterwards}`)]
+  const rows = interrupted.map((text): [string, string] => ['interrupted', text])
   if (open === null) return rows
   const { what, from, to, lastsMs } = open
   const end = to === null ? `on, ${afterwards}` : `to ${to}, about ${roughly(lastsMs)}`

@@ -159,7 +159,7 @@ function pausesOf(journal: readonly JournalEntry[]): Pause[] {
 }
 
 /** Why nothing was written for a while after these entries. null: migrate was killed, or its machine failed. */
-export function whyPaused(entries: readonly JournalEntry[]): string | null {
+function whyPaused(entries: readonly JournalEntry[]): string | null {
   const last = entries.at(-1)
   if (last === undefined) return null
   // The journal of a take-over opens with what was found, and its first command resumes that.

@@ -9,7 +9,7 @@ import { isRollbackNote } from '../model/steps/on-rollback.ts'
 import { beforeSwitch, restsInTrial, restsSwitchedBack } from '../moves/checkpoints.ts'
 import { afterSwitchBack, afterTrial, switchedBack, trialFinding } from '../moves/in-place/trial.ts'
 import { stageOrder } from '../moves/stages/stages.ts'
-import { indentedTable, paragraph } from './table.ts'
+import { counted, indentedTable, paragraph, spaced } from './table.ts'
 
 /** The state of a run in a few words. */
 export function standing(state: RunState): string {
@@ -24,7 +24,7 @@ export function standing(state: RunState): string {
   const doubt =
     inDoubt.length === 0
       ? ''
-      : `, ${inDoubt.length} ${inDoubt.length === 1 ? 'task' : 'tasks'} with unknown result (migrate resume first checks what was done)`
+      : `, ${counted(inDoubt.length, 'task')} with unknown result (migrate resume first checks what was done)`
   const why = state.stopped === null ? '' : `: ${state.stopped.replaceAll('\n', ' ')}`
   return `${state.direction === 'rollback' ? 'being rolled back' : 'unfinished'}${doubt}${why}`
 }
@@ -78,10 +78,7 @@ export function statusText(
     ...(newest === undefined ? [] : [checkpointLines(newest, width, verbose), noteLines(newest, width)]),
     lock === null ? [] : lockLines(lock, runs, width),
   ]
-  return `${parts
-    .filter((lines) => lines.length > 0)
-    .map((lines) => lines.join('\n'))
-    .join('\n\n')}\n`
+  return `${spaced(parts).join('\n')}\n`
 }
 
 /** `2026-11-21 22:00:00 UTC` */

@@ -18,15 +18,9 @@ export const coloursOf = (colour: boolean): Colours =>
   Object.fromEntries(
     styles.map((style) => [
       style,
-      (text: string) => (colour ? styleText(style, text, { validateStream: false }) : text),
+      (text: string) => (colour && text !== '' ? styleText(style, asCalled(text), { validateStream: false }) : text),
     ]),
   ) as Colours
-
-/** Plain text of one or more lines. Its style is applied after the layout, because colour codes have no width. */
-export interface Cell {
-  text: string
-  style?: (text: string) => string
-}
 
 /** Text in at most `width` columns. A longer one ends with an ellipsis. */
 export const shorten = (text: string, width: number): string =>
@@ -35,10 +29,12 @@ export const shorten = (text: string, width: number): string =>
 /** `1 check`, `2 checks` */
 export const counted = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`
 
+export const capitalised = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1)
+
 export const firstSentence = (text: string): string => text.replace(/\. \p{Lu}.*/su, '')
 
 /** Text with spaces after it, to fill `width` columns. */
-export const padded = (text: string, width: number): string => text + ' '.repeat(Math.max(0, width - stringWidth(text)))
+const padded = (text: string, width: number): string => text + ' '.repeat(Math.max(0, width - stringWidth(text)))
 
 /** Wraps text at spaces into lines of at most `width` columns. A longer word is cut. */
 export const wrap = (text: string, width: number): string[] =>
@@ -57,31 +53,22 @@ export function paragraph(text: string, width: number, first = '', rest = ' '.re
 /**
  * Aligned columns, two spaces apart, within `width`. If they are too wide, the cells of the widest columns
  * are wrapped.
- * @param rows all of the same length; each line must be safe to print (visible.ts)
+ * @param rows all of the same length; each line must be safe to print (visible.ts). A cell of one line may have a colour
  */
-export function table(rows: readonly (readonly (Cell | string)[])[], width: number): string[] {
-  const cells = rows.map((row) =>
-    row.map((cell): Cell => {
-      const { text, ...style } = typeof cell === 'string' ? { text: cell } : cell
-      return { text: asCalled(text), ...style }
-    }),
-  )
-  const longest = (parts: string[]) => Math.max(...parts.map((part) => stringWidth(part)))
-  const widths = narrow(
-    columnWidths(cells, (text) => longest(text.split('\n'))),
-    columnWidths(cells, (text) => Math.min(longest(text.split(/[ \n]/)), 40)),
-    width,
-  )
-  return cells.flatMap((row) => {
-    const wrapped = row.map((cell, column) => wrap(cell.text, widths[column] ?? 1))
-    const height = Math.max(...wrapped.map((lines) => lines.length))
-    return Array.from({ length: height }, (_, lineIndex) =>
-      row
-        .map((cell, column) => {
-          const text = wrapped[column]?.[lineIndex] ?? ''
-          const padding = padded(text, widths[column] ?? 0).slice(text.length)
-          return `${text !== '' && cell.style ? cell.style(text) : text}${padding}`
-        })
+export function table(rows: readonly (readonly string[])[], width: number): string[] {
+  const widest = (between: RegExp) =>
+    (rows[0] ?? []).map((_, column) =>
+      rows
+        .flatMap((row) => asCalled(row[column] ?? '').split(between))
+        .reduce((most, part) => Math.max(most, stringWidth(part)), 1),
+    )
+  const words = widest(/[ \n]/).map((columns) => Math.min(columns, 40))
+  const widths = narrow(widest(/\n/), words, width)
+  return rows.flatMap((row) => {
+    const wrapped = widths.map((columns, at) => wrap(row[at] ?? '', columns))
+    return Array.from({ length: Math.max(...wrapped.map((lines) => lines.length)) }, (_, line) =>
+      widths
+        .map((columns, at) => padded(wrapped[at]?.[line] ?? '', columns))
         .join('  ')
         .trimEnd(),
     )
@@ -90,14 +77,6 @@ export function table(rows: readonly (readonly (Cell | string)[])[], width: numb
 
 /** A table below a heading. */
 export const indentedTable: typeof table = (rows, width) => table(rows, width - 2).map((line) => `  ${line}`)
-
-function columnWidths(rows: readonly (readonly Cell[])[], widthOf: (text: string) => number): number[] {
-  const widths: number[] = []
-  for (const row of rows) {
-    for (const [column, cell] of row.entries()) widths[column] = Math.max(widths[column] ?? 1, widthOf(cell.text))
-  }
-  return widths
-}
 
 /** Narrows the widest column that can be narrowed, until the row fits or no column can. */
 function narrow(widths: readonly number[], least: readonly number[], width: number): number[] {
@@ -112,3 +91,17 @@ function narrow(widths: readonly number[], least: readonly number[], width: numb
   }
   return narrowed
 }
+
+/** The first rows, and how many more there are. */
+export const cappedTable = (rows: readonly (readonly string[])[], most: number, width: number): string[] => [
+  ...indentedTable(rows.slice(0, most), width),
+  ...(rows.length > most ? [`  and ${rows.length - most} more`] : []),
+]
+
+/** Lines under a heading, after an empty line. Nothing, if there are none. */
+export const section = (heading: string, lines: readonly string[]): string[] =>
+  lines.length === 0 ? [] : ['', heading, ...lines]
+
+/** The parts that have lines, with an empty line between them. */
+export const spaced = (parts: readonly (readonly string[])[]): string[] =>
+  parts.flatMap((part) => (part.length === 0 ? [] : ['', ...part])).slice(1)

@@ -3,7 +3,6 @@ import { visible } from '../base/visible.ts'
 import { isBlocking } from '../engine/model.ts'
 import { level, type PairCompared, type PairSide } from '../evidence/baseline/compare-pairs.ts'
 import type { Change, Compared, PeriodsCompared } from '../evidence/baseline/compare-periods.ts'
-import type { Proportion, Rate } from '../evidence/statistics/intervals.ts'
 import { switchBack } from '../moves/checkpoints.ts'
 import { keeperRecovered } from '../moves/in-place/proof.ts'
 import { afterTrial, trialFinding } from '../moves/in-place/trial.ts'
@@ -14,8 +13,19 @@ import { alike, changesTraffic, findingsText, warningsOf } from './findings-text
 import { flowsText } from './flows-text.ts'
 import type { Verified } from './json-reports.ts'
 import { leftText } from './left-text.ts'
+import { percentages, perHour, probability } from './numbers.ts'
 import { timeText } from './status-text.ts'
-import { type Cell, coloursOf, counted, indentedTable, paragraph, type TextOptions, table } from './table.ts'
+import {
+  capitalised,
+  cappedTable,
+  coloursOf,
+  counted,
+  paragraph,
+  section,
+  spaced,
+  type TextOptions,
+  table,
+} from './table.ts'
 
 /** `unknown`: a check that could block had no answer. */
 export function verdictOf({ findings }: Pick<Verified, 'findings'>): 'worse' | 'unknown' | 'same' {
@@ -75,8 +85,7 @@ export function verifyText(verified: Verified, options: TextOptions & { verbose:
     watched !== null && verbose ? [`Saved the measurements in ${visible(watched.file)}`] : [],
     nextText(isWorse, isTrial, width),
   ]
-  const lines = parts.filter((part) => part.length > 0).flatMap((part, at) => (at === 0 ? part : ['', ...part]))
-  return [...leftText(verified.left ?? [], options), ...lines]
+  return [...leftText(verified.left ?? [], options), ...spaced(parts)]
 }
 
 /** The findings leave this out, because the last check of a rollback shows them too. */
@@ -108,34 +117,37 @@ function headOf({ against, watched }: Verified, verbose: boolean): string {
 
 /** Before and now, in numbers. Pairs are left out if none was tried. */
 export function verifyTable({ before, now, pairs }: EvidenceComparison, width: number): string[] {
-  const row = (name: string, of: (counts: EvidenceCounts) => number | null) => [name, shown(of(before)), shown(of(now))]
-  const tried =
-    before.pairs === null && now.pairs === null
-      ? []
-      : [
-          row('probed connections that work', (counts) => counts.pairs?.worked ?? null),
-          row('probed connections that fail', (counts) => counts.pairs && counts.pairs.tried - counts.pairs.worked),
-          ['connections lost', '', String(pairs.lost)],
-          ['connections newly open', '', String(pairs.opened)],
-          ['connections not comparable', '', String(pairs.notComparable)],
-        ]
+  const tried = [
+    countRow('probed connections that work', { before, now }, (counts) => counts.pairs?.worked),
+    countRow(
+      'probed connections that fail',
+      { before, now },
+      (counts) => counts.pairs && counts.pairs.tried - counts.pairs.worked,
+    ),
+    ['connections lost', '', String(pairs.lost)],
+    ['connections newly open', '', String(pairs.opened)],
+    ['connections not comparable', '', String(pairs.notComparable)],
+  ]
   return table(
-    [
-      ['', 'before', 'now'],
-      ...tried,
-      row('packets refused since the last sync of kube-router', (counts) => counts.rejected),
-      row("kube-router's chains and rules", (counts) => counts.kubeRouter),
-      row("kube-router's ipsets", (counts) => counts.ipsets),
-      row("flannel's chains and rules", (counts) => counts.flannel),
-    ],
+    [['', 'before', 'now'], ...(before.pairs || now.pairs ? tried : []), ...ruleRows({ before, now })],
     width,
   )
 }
 
-const shown = (count: number | null) => (count === null ? '-' : String(count))
+type Counts = Pick<EvidenceComparison, 'before' | 'now'>
 
-/** This many pairs are listed for each verdict, and more with --verbose. The rest is counted. */
-const mostListed = { brief: 3, verbose: 15 }
+const countRow = (name: string, { before, now }: Counts, of: (counts: EvidenceCounts) => number | null | undefined) => [
+  name,
+  String(of(before) ?? '-'),
+  String(of(now) ?? '-'),
+]
+
+export const ruleRows = (counts: Counts): string[][] => [
+  countRow('packets refused since the last sync of kube-router', counts, (one) => one.rejected),
+  countRow("kube-router's chains and rules", counts, (one) => one.kubeRouter),
+  countRow("kube-router's ipsets", counts, (one) => one.ipsets),
+  countRow("flannel's chains and rules", counts, (one) => one.flannel),
+]
 
 const verdictWords: Record<PairCompared['verdict'], string> = {
   worse: 'worse',
@@ -148,44 +160,38 @@ const verdictWords: Record<PairCompared['verdict'], string> = {
 /** Two periods side by side: the whole cluster in two lines, then the pairs that differ. */
 function periodsText(compared: PeriodsCompared, options: TextOptions & { verbose: boolean }): string[] {
   const { verdicts, pairs, notMeasured } = compared
-  const of = (verdict: PairCompared['verdict']) => pairs.filter((one) => one.verdict === verdict)
-  const counts = Object.entries(verdictWords).flatMap(([verdict, words]) => {
-    const count = verdicts[verdict as PairCompared['verdict']]
-    return count > 0 ? `${count} ${words}` : []
-  })
+  const { colour, width, verbose } = options
+  const all = Object.entries(verdictWords) as [PairCompared['verdict'], string][]
+  const counts = all.flatMap(([verdict, words]) => (verdicts[verdict] > 0 ? `${verdicts[verdict]} ${words}` : []))
   const lacking =
-    notMeasured.length > 0 && !options.verbose
+    notMeasured.length > 0 && !verbose
       ? `. Not measured: ${counted(notMeasured.length, 'item')} (--verbose lists them)`
       : ''
-  const short = [
-    ...figures(compared, options),
-    ...paragraph(`${pairs.length} probed connections: ${counts.join(', ') || 'none'}${lacking}`, options.width),
-    ...section('Worse', of('worse'), options),
-  ]
-  if (!options.verbose) return short
+  const listed = all
+    .filter(([verdict]) => (verbose ? verdict !== 'same' : verdict === 'worse'))
+    .flatMap(([verdict, words]) => {
+      const rows = pairs.filter((one) => one.verdict === verdict).map(pairRow)
+      return section(coloursOf(colour).bold(capitalised(words)), cappedTable(rows, verbose ? 15 : 3, width))
+    })
   return [
-    ...short,
-    ...section('Fixed', of('fixed'), options),
-    ...section('Still blocked, in another way', of('changed-kind'), options),
-    ...section('Not comparable', of('not-comparable'), options),
-    ...(notMeasured.length === 0
-      ? []
-      : ['', 'Not measured', ...notMeasured.flatMap((one) => paragraph(visible(one), options.width, '  ', '    '))]),
+    ...figures(compared, options),
+    ...paragraph(`${pairs.length} probed connections: ${counts.join(', ') || 'none'}${lacking}`, width),
+    ...listed,
+    ...section(
+      'Not measured',
+      verbose ? notMeasured.flatMap((one) => paragraph(visible(one), width, '  ', '    ')) : [],
+    ),
   ]
 }
 
 function figures({ failures, rejects, newPods }: PeriodsCompared, { colour, width }: TextOptions) {
-  const colours = coloursOf(colour)
-  const style: Record<Change, (text: string) => string> = {
-    fixed: colours.green,
-    better: colours.green,
-    same: (text) => text,
-    worse: (text) => colours.bold(colours.red(text)),
-  }
-  const row = <T>(title: string, one: Compared<T> | null, shown: (value: T) => string): (Cell | string)[] =>
+  const { bold, green, red } = coloursOf(colour)
+  const styled = (change: Change) =>
+    change === 'same' ? change : change === 'worse' ? bold(red(change)) : green(change)
+  const row = <T>(title: string, one: Compared<T> | null, shown: (value: T) => string): string[] =>
     one === null
       ? [title, '-', '-', 'not measured both times', '']
-      : [title, shown(one.before), shown(one.after), { text: one.change, style: style[one.change] }, probability(one.p)]
+      : [title, shown(one.before), shown(one.after), styled(one.change), probability(one.p)]
   const counts = newPods ? [newPods.before, newPods.after].map(({ failed, tried }) => `${failed} of ${tried}`) : []
   return table(
     [
@@ -198,26 +204,13 @@ function figures({ failures, rejects, newPods }: PeriodsCompared, { colour, widt
   )
 }
 
-function section(
-  title: string,
-  pairs: readonly PairCompared[],
-  { colour, width, verbose }: TextOptions & { verbose: boolean },
-) {
-  const most = verbose ? mostListed.verbose : mostListed.brief
-  if (pairs.length === 0) return []
-  const colours = coloursOf(colour)
-  const rows = pairs
-    .slice(0, most)
-    .map((one) => [
-      visible(pairText(one)),
-      sideText(one.before),
-      sideText(one.after),
-      one.correctedP === null || one.verdict === 'changed-kind' ? '' : probability(one.correctedP),
-      visible(one.note),
-    ])
-  const rest = pairs.length - most
-  return ['', colours.bold(title), ...indentedTable(rows, width), ...(rest > 0 ? [`  and ${rest} more`] : [])]
-}
+const pairRow = (one: PairCompared): string[] => [
+  visible(pairText(one)),
+  sideText(one.before),
+  sideText(one.after),
+  one.correctedP === null || one.verdict === 'changed-kind' ? '' : probability(one.correctedP),
+  visible(one.note),
+]
 
 /** `12 of 120 failed or late in 3 bursts, longest 2 s` */
 function sideText(side: PairSide | null): string {
@@ -229,21 +222,3 @@ function sideText(side: PairSide | null): string {
   const clustered = clusteredP !== null && clusteredP < level ? ', more clustered than by chance' : ''
   return `${counted} in ${bursts.bursts} bursts, longest ${duration(bursts.longestMs)}${clustered}${slow}`
 }
-
-/** `2.4 % (1.1 to 4.6)`: share and 95 % confidence interval. */
-const percentages = ({ share, interval: [low, high] }: Proportion) =>
-  `${digits(share * 100)} % (${digits(low * 100)} to ${digits(high * 100)})`
-
-const perHour = ({ perHour: value, interval: [low, high] }: Rate) =>
-  `${digits(value)} (${digits(low)} to ${digits(high)})`
-
-const digits = (value: number): string =>
-  value === 0
-    ? '0'
-    : value < 0.001
-      ? '< 0.001'
-      : value >= 100
-        ? Math.round(value).toLocaleString('en')
-        : String(Number(value.toPrecision(2)))
-
-const probability = (p: number): string => (p < 0.001 ? 'p < 0.001' : `p = ${p.toFixed(p < 0.1 ? 3 : 2)}`)

@@ -1,6 +1,7 @@
 import * as fc from 'fast-check'
 import { expect } from 'vitest'
 import { FailedError } from '../../src/base/errors.ts'
+import { printedJson } from '../../src/base/visible.ts'
 import { failureOf, failureText } from '../../src/cli/failure.ts'
 import type { EngineEvent } from '../../src/engine/operator.ts'
 import { diagnose } from '../../src/evidence/diagnosis/diagnose.ts'
@@ -10,7 +11,6 @@ import { preflightText } from '../../src/report/findings-text.ts'
 import { reportPage } from '../../src/report/html/page.ts'
 import type { ReportData } from '../../src/report/html/report-data.ts'
 import { jsonRenderer } from '../../src/report/json-renderer.ts'
-import { baselineJson } from '../../src/report/json-reports.ts'
 import { planMarkdown } from '../../src/report/plan-markdown.ts'
 import { plainRenderer } from '../../src/report/renderer.ts'
 import { causes } from '../evidence/diagnosis/support/causes.ts'
@@ -104,7 +104,7 @@ const texts = fc.oneof(
       [
         ...diagnosisText(diagnose(evidence), options),
         ...evidenceText(evidence, 100),
-        baselineJson({ file: 'f', endedEarly: false, evidence }),
+        printedJson({ kind: 'baseline', file: 'f', endedEarly: false, evidence }),
       ].join('\n'),
   ),
   fc.tuple(hostileText, hostileText).map(

@@ -56,6 +56,6 @@ test.each([
   expect(await mustMigrate(lab, 'status')).toMatch(/rolled back/)
   const page = join(lab.stateDir, 'report.html')
   await mustMigrate(lab, 'report', '-o', page)
-  expect(readFileSync(page, 'utf8')).toContain('Rolled back everything')
+  expect(readFileSync(page, 'utf8')).toContain('It was rolled back')
   expect((await planOf(lab)).steps.map(({ stepId }) => stepId)).toContain('switch')
 })

@@ -10,24 +10,20 @@ const part = (all: string, heading: string) => (all.split(`\n${heading}\n`)[1] ?
 test('a healthy cluster: how long it was watched, and that nothing failed', () => {
   const all = text(healthy())
   expect(all).toMatch(/^lab: 4 nodes watched for 1 min, from 10:00:00 UTC to 10:01:00 UTC\.$/m)
-  expect(part(all, 'Connections')).toMatch(/^ {2}cross-node +\d+ +\d+ +0 % +0 % to [\d.]+ %$/m)
+  expect(part(all, 'Connections')).toMatch(/^ {2}cross-node +\d+ +\d+ +0 % \(0 to [\d.]+\)$/m)
   expect(part(all, 'Connections')).toMatch(/^ {2}denied by policy +2 +240 +0 connected$/m)
   expect(all).not.toContain('Failed, although')
   expect(all).not.toContain('Connected, although')
 })
 
-test('failed pairs are listed, the worst first, with kinds of failure and bursts', () => {
+test('failed pairs are listed, and so are the pods whose packets were refused', () => {
   const all = text(rejectGap())
-  const failed = part(all, 'Failed, although no policy denies them')
-  const shares = [...failed.matchAll(/([\d.]+) % of 120/g)].map(([, share]) => Number(share))
-  expect(shares.length).toBeGreaterThan(0)
-  expect(shares).toEqual(shares.toSorted((a, b) => b - a))
-  expect(failed).toMatch(/refused \d+/)
-  expect(failed.replaceAll(/\s+/g, ' ')).toMatch(/in bursts \(p (<|=) 0\.\d+\)/)
-  expect(part(all, 'Packets that kube-router refused, by pod')).toMatch(
-    /\d+ packets +\d+ per hour +95 % interval \d+ to \d+/,
+  expect(part(all, 'Failed, although no policy denies them. To see why: migrate diagnose')).toMatch(
+    /\d+ of 120 probes refused/,
   )
-  expect(part(all, 'Rule syncs of kube-router, and the changes in the cluster that cause them')).toMatch(/\d+ times/)
+  expect(part(all, 'Packets that kube-router refused, by pod (with 95 % intervals)')).toMatch(
+    /\d+ packets +[\d,]+ \([\d,]+ to [\d,]+\) per hour/,
+  )
   for (const line of all.split('\n')) expect(line.length).toBeLessThanOrEqual(100)
 })
 
@@ -50,7 +46,4 @@ test('says what was not measured, instead of zero', () => {
   evidence.notMeasured = ['rejects on s1: no iptables']
   const all = text(evidence)
   expect(part(all, 'Not measured')).toContain('rejects on s1: no iptables')
-  expect(part(all, 'Rule syncs of kube-router, and the changes in the cluster that cause them')).toMatch(
-    /s1 +not measured/,
-  )
 })

@@ -15,7 +15,10 @@ const task = { taskId: 't', stepId: 'flags', target: 's1', intent: 1 }
 test.each<[JournalRecord, string | null]>([
   [{ kind: 'step-started', stepId: 'flags' }, '21:05:07  Switch flannel off (flags)'],
   [{ kind: 'done', ...task }, '21:05:07    s1: done'],
-  [{ kind: 'failed', ...task, error: 'no \u001b[2J', inDoubt: false }, '21:05:07    s1: failed: no \\x1b[2J'],
+  [
+    { kind: 'failed', ...task, error: 'no \u001b[2J', inDoubt: false },
+    '21:05:07    s1: Switch flannel off: failed: no \\x1b[2J',
+  ],
   [{ kind: 'undone', ...task }, '21:05:07    s1: flags is undone'],
   [{ kind: 'checkpoint', stepId: 'flags' }, null],
 ])('%o', (record, line) => {

@@ -49,14 +49,16 @@ test('plans side by side: outage, rollback, blockers and options', () => {
   const lines = comparisonText([one, other], ['keep', '10.52.0.0/16'], { colour: false, width: 120 }).split('\n')
   const row = (name: string) => lines.find((line) => line.startsWith(name)) ?? ''
   expect(lines[0]).toMatch(/^ +way staged +other$/)
-  expect(row('interrupted')).toMatch(/the API: 1 min +none/)
-  expect(row('rollback')).toMatch(/possible from every step +impossible from burn on/)
+  expect(row('interrupted')).toMatch(/1 min: the API +nothing/)
+  expect(lines.join('\n')).toMatch(
+    /undoes every step +from turn on: it takes a restart\n +impossible from burn on: gone/,
+  )
   expect(lines.join('\n')).toMatch(/blocked by +nothing +s1 is down\n +and 1 more: migrate preflight/)
   expect(row('inventory')).toMatch(/cilium.podCidr: keep +cilium.podCidr: 10.52.0.0\/16/)
   expect(row('options')).toMatch(/--runbook way --order staged +--runbook other/)
   expect(
     comparisonText([{ ...other, steps: other.steps.slice(0, 1) }], ['keep'], { colour: false, width: 120 }),
-  ).toMatch(/rollback +possible from every step\n +from turn on: it takes a restart\n/)
+  ).toMatch(/rollback +undoes every step\n +from turn on: it takes a restart\n/)
 })
 
 test('plans that do not fit side by side stand one below the other', () => {

@@ -32,7 +32,7 @@ test.each([
 
 test('Markdown says after which step each comes', () => {
   const number = listedSteps(plan).findIndex(({ stepId }) => stepId === 'stop-agents') + 1
-  expect(planMarkdown(plan)).toContain(`| ${number} | \`cluster-way-back\` |`)
+  expect(planMarkdown(plan)).toContain(`| ${number} | cluster-way-back |`)
 })
 
 describe('a run', () => {

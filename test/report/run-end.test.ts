@@ -1,9 +1,9 @@
-import { someFacts } from '../support/some-facts.ts'
-import { planOf } from './course.ts'
 import { describe, expect, test } from 'vitest'
 import type { JournalEntry, JournalRecord } from '../../src/engine/records.ts'
 import { runEndText } from '../../src/report/run-end.ts'
 import type { Attempt } from '../../src/traffic/probes/attempts.ts'
+import { someFacts } from '../support/some-facts.ts'
+import { planOf } from './course.ts'
 import { planFixture } from './plan-fixture.ts'
 
 const t0 = Date.UTC(2026, 10, 21, 22)

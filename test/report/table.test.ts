@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { duration, timeLeft } from '../../src/base/duration.ts'
-import { paragraph, shorten, table, wrap } from '../../src/report/table.ts'
+import { coloursOf, paragraph, shorten, table, wrap } from '../../src/report/table.ts'
 
 test('columns are aligned, and the widest give way', () => {
   expect(
@@ -59,17 +59,9 @@ test('a paragraph hangs below its first line, and never cuts a name', () => {
   ])
 })
 
-test('a style is laid on after the widths were counted', () => {
-  const style = (text: string) => `<${text}>`
-  expect(
-    table(
-      [
-        [{ text: 'a', style }, 'b'],
-        ['cc', 'd'],
-      ],
-      80,
-    ),
-  ).toEqual(['<a>   b', 'cc  d'])
+test('a colour takes no room, and ends with each line of its cell', () => {
+  const { red } = coloursOf(true)
+  expect(table([[red('aa bb'), 'c']], 5)).toEqual([`${red('aa')}  c`, red('bb')])
 })
 
 test('durations read as people say them', () => {

@@ -3,6 +3,7 @@ import type { RunState } from '../../engine/state.ts'
 import { foldState } from '../../engine/state.ts'
 import { unifiedDiff } from '../file-diff.ts'
 import {
+  aboutStep,
   alike,
   mayChange,
   rollbackOnlySteps,
@@ -33,9 +34,9 @@ function rollbackMarkup(steps: readonly PlannedStep[]): Markup | null {
 
 function stepMarkup(step: PlannedStep, number: number, state: RunState): Markup {
   return html`<details class="step"><summary><span class="step-number">${number}</span> ${step.title}
-<span class="quiet">· ${endsOf(step, state)}${differences(step)}</span></summary>
+<span class="quiet">· ${endsOf(step, state)}</span></summary>
 <div class="step-body">
-<p>${step.why}${step.undo === undefined ? null : html` <span class="quiet">Rollback: ${undoText(step.undo)}.</span>`}</p>
+<dl>${aboutStep(step).map(([name, text]) => html`<dt>${name}</dt> <dd>${text}</dd>`)}</dl>
 ${alike(step.tasks).map(
   ({ targets, rendering }) => html`<div class="change">
 <p><b>${targets.join(' ')}</b>: ${rendering.summary}</p>
@@ -45,12 +46,6 @@ ${(rendering.diffs ?? []).map(diffMarkup)}
 )}
 ${step.unread === undefined ? null : html`<p>${unreadText(step.unread)}</p>`}
 </div></details>`
-}
-
-/** Diffs that are the same on several targets are shown once, and counted once. */
-function differences({ tasks }: PlannedStep): string {
-  const count = alike(tasks).flatMap(({ rendering }) => rendering.diffs ?? []).length
-  return count === 0 ? '' : ` · ${count} ${count === 1 ? 'diff' : 'diffs'}`
 }
 
 /** `4 done`, or other results. */

@@ -3,7 +3,7 @@ import { parseHTML } from 'linkedom'
 import { visible } from '../../base/visible.ts'
 import { html, Markup } from './html.ts'
 
-/** Marks, scales and sizes of one picture. Its colours are variables in style.ts. */
+/** Marks, scales and sizes of one picture. Its colours are variables in style.ts. Plot escapes markup, but foreign text needs `visible`. */
 export type Picture = Omit<Plot.PlotOptions, 'document' | 'className' | 'ariaLabel' | 'style' | 'title' | 'caption'>
 
 export interface Figure {
@@ -42,9 +42,6 @@ ${legend ?? null}
 ${table}</details>
 </figure>`
 }
-
-/** For foreign text in a picture. Plot escapes markup, but not invisible characters. */
-export const shownText = visible
 
 /** Shortens a name to this width. The middle is cut, because names differ at both ends. */
 export function shortened(text: string, pixels: number): string {

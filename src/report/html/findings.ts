@@ -1,34 +1,31 @@
 import { duration } from '../../base/duration.ts'
-import { type Finding, isBlocking, wholeFix } from '../../engine/model.ts'
 import type { WorkloadChange } from '../../evidence/baseline/observed/compare.ts'
 import type { Diagnoses } from '../../evidence/diagnosis/diagnose.ts'
-import type { Advice, Figure, Point } from '../../evidence/diagnosis/diagnosis.ts'
+import type { Advice, Point } from '../../evidence/diagnosis/diagnosis.ts'
+import { figureRow } from '../diagnosis-text.ts'
 import { changeText, changeWords, failureText, moveText, verdictText } from '../failures-text.ts'
-import { mostNamed } from '../findings-text.ts'
+import { findingColumns, findingTable } from '../findings-text.ts'
 import { passedFindings } from '../last-verdict.ts'
-import { countFindings, sortFindings } from '../plan-summary.ts'
-import { html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
+import { dateAndTime } from '../times.ts'
+import { folded, html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
 import type { Measured, ReportData } from './report-data.ts'
-import { dateAndTime } from './times.ts'
 
 /** The diagnosis before and after the run, and the findings of the run's checks. */
 export function findingSection(data: ReportData): Markup {
   const { baseline, verification } = data
   return html`<section id="findings"><h2>Findings</h2>
 ${changes(data.comparison?.workloads ?? [])}
-${
-  baseline === null
-    ? notMeasured(
-        'The network was not diagnosed before this run, because there is no baseline.',
-        'To diagnose it now:',
-        'migrate diagnose --duration 60s',
-      )
-    : measuredFindings('Before', baseline)
-}
+${baseline === null ? notDiagnosed : measuredFindings('Before', baseline)}
 ${verification === null ? null : measuredFindings('After', verification)}
 ${checks(data)}
 </section>`
 }
+
+const notDiagnosed = notMeasured(
+  'The network was not diagnosed before this run, because there is no baseline.',
+  'To diagnose it now:',
+  'migrate diagnose --duration 60s',
+)
 
 function changes(workloads: readonly WorkloadChange[]): Markup | null {
   const rows = workloads.map((one) => [one.name, changeWords[one.change], changeText(one)])
@@ -52,28 +49,16 @@ function diagnosisMarkup(diagnosis: Diagnoses['diagnoses'][number]): Markup {
 <h4>${title} <span class="badge ${confidence}">${confidence}</span></h4>
 <p>${what} ${moveText(diagnosis.move)}</p>
 <dl>
-${where.length === 0 ? null : html`<dt>Where</dt> <dd>${whereMarkup(where)}</dd>`}
+${where.length === 0 ? null : html`<dt>Where</dt> <dd>${folded(where.map((one) => html`${one}<br>`))}</dd>`}
 <dt>Since</dt> <dd>${sinceMs === null ? 'before the watch began' : `${dateAndTime(sinceMs)} UTC`}</dd>
 <dt>Not the cause if</dt> <dd>${disproof}</dd>
 <dt>Source</dt> <dd>${source}</dd>
 </dl>
-${htmlTable('Figures', ['What', numeric('Measured'), numeric('95 % interval'), numeric('Limit')], figures.map(figureRow))}
+${htmlTable('Figures', ['What', numeric('Measured'), numeric('95 % interval'), numeric('Threshold')], figures.map(figureRow))}
 ${points.length === 0 ? null : htmlTable('Evidence', ['Result', 'Statement', 'Figure'], points.map(pointRow))}
 ${details.map((detail) => htmlTable(detail.title, detail.head, detail.rows))}
 ${advice.map(adviceMarkup)}
 </article>`
-}
-
-const number = (value: number) => (Number.isInteger(value) ? String(value) : value.toPrecision(3))
-
-function figureRow({ what, value, unit, interval, threshold }: Figure) {
-  const shown = (one: number) => (unit === 'count' ? number(one) : `${number(one)} ${unit}`)
-  return [
-    what,
-    shown(value),
-    interval === undefined ? '' : `${number(interval[0])} to ${shown(interval[1])}`,
-    threshold === undefined ? '' : shown(threshold),
-  ]
 }
 
 const holds: Readonly<Record<Point['holds'], string>> = { true: '✓ true', false: '✕ false', unknown: '? unknown' }
@@ -92,30 +77,10 @@ ${manifest === undefined ? null : html`<details><summary>Manifest, for <code>kub
 /** Findings of the checks that passed during the run. If none was reached, those of the plan. */
 function checks({ plan, journal }: ReportData): Markup {
   const passed = passedFindings(journal)
-  const findings = sortFindings(passed.length > 0 ? passed : plan.findings)
-  if (findings.length === 0) return html`<p>The run had no checks.</p>`
-  const loud = findings.filter(({ level }) => level !== 'fine')
-  const fine = findings.filter(({ level }) => level === 'fine')
-  return html`<h3>Checks of the run: ${countFindings(findings)}</h3>
-${loud.length === 0 ? null : checkTable('Findings', loud)}
-${fine.length === 0 ? null : html`<details><summary>Passed: ${fine.length}</summary>${checkTable('Passed', fine)}</details>`}`
-}
-
-function checkTable(caption: string, findings: readonly Finding[]): Markup {
-  return htmlTable(
-    caption,
-    ['Expected', 'Level', 'On', 'Found', 'To do'],
-    findings.map((finding) => [
-      finding.title,
-      isBlocking(finding) ? html`<strong class="bad">${finding.level}</strong>` : finding.level,
-      finding.target ?? '',
-      finding.detail,
-      wholeFix(finding) ?? '',
-    ]),
-  )
-}
-
-function whereMarkup(where: readonly string[]): Markup {
-  const rest = where.slice(mostNamed)
-  return html`${where.slice(0, mostNamed).join(', ')}${rest.length === 0 ? null : html`<details><summary>${rest.length} more</summary>${rest.join(', ')}</details>`}`
+  const { counts, rows } = findingTable(passed.length > 0 ? passed : plan.findings)
+  if (rows.length === 0) return html`<p>The run had no checks.</p>`
+  const { fine, loud } = Object.groupBy(rows, ([, level]) => (level === 'fine' ? 'fine' : 'loud'))
+  return html`<h3>Checks of the run: ${counts}</h3>
+${loud ? htmlTable('Findings', findingColumns, loud) : null}
+${fine ? html`<details><summary>Passed: ${fine.length}</summary>${htmlTable('Passed', findingColumns, fine)}</details>` : null}`
 }

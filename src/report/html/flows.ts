@@ -1,11 +1,11 @@
 import * as Plot from '@observablehq/plot'
 import type { JudgedFlow, JudgedFlows } from '../../traffic/judge/flows.ts'
 import { flowCounts } from '../../traffic/judge/flows.ts'
+import { dateAndTime } from '../times.ts'
 import { figure, type Picture, shortened } from './figure.ts'
 import { boxHeight, type FlowMap, flowMap, type Look, lookOf } from './flow-map.ts'
 import { html, htmlTable, type Markup } from './html.ts'
 import type { ReportData } from './report-data.ts'
-import { dateAndTime } from './times.ts'
 
 const strokes: Readonly<Record<Look, Plot.LineOptions>> = {
   dropped: { stroke: 'var(--bad)', strokeWidth: 2.5 },

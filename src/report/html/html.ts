@@ -59,6 +59,10 @@ export function htmlTable(caption: string, columns: readonly Column[], rows: rea
 </table></div>`
 }
 
+/** The first three, and the others folded. */
+export const folded = (parts: readonly Part[]): Markup =>
+  html`${parts.slice(0, 3)}${parts.length > 3 ? html`<details><summary>${parts.length - 3} more</summary>${parts.slice(3)}</details>` : null}`
+
 /** What the report is missing, and how to get it. */
 export function notMeasured(what: string, how: string, command: string | null = null): Markup {
   return html`<p class="missing"><strong>${what}</strong> ${how}${command === null ? null : html` <code>${command}</code>`}</p>`

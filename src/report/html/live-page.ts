@@ -4,11 +4,11 @@ import { interruptedBy, type RunData } from '../interrupted.ts'
 import { journalLine } from '../journal-text.ts'
 import { listedSteps, rollbackTitle, stepNumber } from '../plan-summary.ts'
 import { isShown } from '../run-history.ts'
+import { dateAndTime } from '../times.ts'
 import { frame } from './frame.ts'
 import { html, Markup, notMeasured } from './html.ts'
 import { downtimes, figuresMarkup, type KeyFigure, outcomeOf, took } from './summary.ts'
 import { timelineFigure } from './timeline.ts'
-import { dateAndTime } from './times.ts'
 
 /** A run as it goes on. */
 export interface LiveRun extends RunData {

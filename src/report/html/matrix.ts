@@ -1,10 +1,11 @@
 import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
+import { visible } from '../../base/visible.ts'
 import { type Cell, fromSeries, judgedCells, type Look, recordedCells, type Seen } from '../matrix-cells.ts'
-import { figure, isNarrow, shortened, shownText } from './figure.ts'
+import { dateAndTime } from '../times.ts'
+import { figure, isNarrow, shortened } from './figure.ts'
 import { html, htmlTable, type Markup, notMeasured } from './html.ts'
 import type { Measured, ReportData } from './report-data.ts'
-import { dateAndTime } from './times.ts'
 
 const cellWidth = 40
 const cellHeight = 26
@@ -128,7 +129,7 @@ const edge = ({ change }: Cell) => (change === 'worse' ? 'var(--bad)' : 'var(--g
 function half({ from, to }: Cell, seen: Seen | null, when: string) {
   if (seen === null) return { from, to, look: null, sign: '', colour: 'none', title: '' }
   const { sign, colour } = looks[seen.look]
-  return { from, to, look: seen.look, sign, colour, title: shownText(`${from} → ${to}: ${when}: ${seen.text}`) }
+  return { from, to, look: seen.look, sign, colour, title: visible(`${from} → ${to}: ${when}: ${seen.text}`) }
 }
 
 /** Of those that were tried before and after. */

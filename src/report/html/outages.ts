@@ -1,30 +1,29 @@
 import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
+import { visible } from '../../base/visible.ts'
 import { type Outage, type PairOutages, podOutages, summarize } from '../../evidence/outages/outages.ts'
 import { expectedOf, isOverdue, type PairOutage, type StepOutage, stepOutages } from '../outages.ts'
 import { type RunHistory, runHistory } from '../run-history.ts'
-import { figure, isNarrow, type Picture, shortened, shownText } from './figure.ts'
+import { clockTime } from '../times.ts'
+import { figure, isNarrow, type Picture, shortened } from './figure.ts'
 import { html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
 import type { ReportData } from './report-data.ts'
 import { axisOf, pauseMarks, place, timeScale } from './time-axis.ts'
-import { clockTime } from './times.ts'
 
 /** Pairs in the picture. The table has all. */
 const mostShown = 60
+
+const unmeasured = notMeasured(
+  'Interruptions of connections were not measured.',
+  'The step “measure” was skipped, or its results are missing in the folder of the run.',
+)
 
 /** Announced and measured outages, by step and by pair. */
 export function outageSection(data: ReportData): Markup {
   const steps = stepOutages(data.plan, data.journal, data.pairs, data.beforehand)
   return html`<section id="outages"><h2>Interruptions</h2>
 ${steps.length === 0 ? html`<p>No step announced an interruption, and none was measured.</p>` : stepTable(steps)}
-${
-  data.pairs.length === 0
-    ? notMeasured(
-        'Interruptions of connections were not measured.',
-        'The step “measure” was skipped, or its results are missing in the folder of the run.',
-      )
-    : [podTable(data), pairFigure(data)]
-}
+${data.pairs.length === 0 ? unmeasured : [podTable(data), pairFigure(data)]}
 </section>`
 }
 
@@ -50,18 +49,8 @@ function stepTable(steps: readonly StepOutage[]): Markup {
       pairs === null ? '' : cut,
     ]
   })
-  return htmlTable(
-    'Announced and measured',
-    [
-      'Step',
-      'Announced as interrupted',
-      numeric('Expected'),
-      numeric('Lasted'),
-      numeric('Longest on one connection'),
-      numeric('Pairs'),
-    ],
-    rows,
-  )
+  const figures = ['Expected', 'Lasted', 'Longest on one connection', 'Pairs'].map(numeric)
+  return htmlTable('Announced and measured', ['Step', 'Announced as interrupted', ...figures], rows)
 }
 
 /** The remark is written out, not only coloured. */
@@ -89,14 +78,10 @@ function pairFigure(data: ReportData): Markup {
     .toSorted((a, b) => (a.outages[0]?.startMs ?? 0) - (b.outages[0]?.startMs ?? 0))
   const { pairs, working, interrupted } = summarize(data.pairs)
   const isAnyOpen = cut.some(({ outages }) => outages.at(-1)?.endMs === null)
-  const says = [
-    `${pairs} connections were tried up to twice a second. ${working} worked at first, and ${interrupted} of these were interrupted.`,
-    interrupted > cut.length ? `The picture shows the ${cut.length} longest.` : '',
-    'Times are from the clocks of the nodes.',
-  ]
+  const part = interrupted > cut.length ? ` The picture shows the ${cut.length} longest.` : ''
   return figure({
     title: 'Interruptions of each connection',
-    says: says.filter((sentence) => sentence !== '').join(' '),
+    says: `${pairs} connections were tried up to twice a second. ${working} worked at first, and ${interrupted} of these were interrupted.${part} Times are from the clocks of the nodes.`,
     legend: html`<ul class="legend"><li><span class="swatch away"></span>no connection</li>
 ${isAnyOpen ? html`<li><span class="swatch failed"></span>not over when the probes stopped</li>` : null}
 ${cut.some(({ unmeasured }) => unmeasured.length > 0) ? html`<li><span class="swatch gap"></span>not measured: the source pod was not running</li>` : null}
@@ -132,7 +117,7 @@ function pairPicture(cut: readonly PairOutages[], history: RunHistory, width: nu
       // Only beside the last one: labels of outages that follow closely would lie on each other.
       text: index < outages.length - 1 ? '' : lengthsText(outages, longestMs),
       colour: outage.endMs === null ? 'var(--bad)' : 'var(--away)',
-      title: shownText(`${id}: ${outageText(outage)}`),
+      title: visible(`${id}: ${outageText(outage)}`),
     })),
   )
   const gaps = cut.flatMap(({ id, unmeasured }) =>
@@ -182,24 +167,18 @@ const lengthsText = (outages: readonly Outage[], longestMs: number): string =>
 const outageText = ({ startMs, endMs, lengthMs, atMostMs, failedAttempts, outcomes }: Outage) =>
   `from ${clockTime(startMs)} UTC ${endMs === null ? 'until the end' : `for ${duration(lengthMs)}, at most ${duration(atMostMs ?? lengthMs)}`}; ${failedAttempts} attempts: ${outcomes.join(', ')}`
 
-const interruptionsText = (outages: readonly Outage[], beforehand: boolean) =>
-  outages.length === 0
-    ? 'none'
-    : [...outages.map(outageText), ...(beforehand ? ['also failed before the run'] : [])].join('; ')
-
 function pairTable({ pairs, beforehand }: ReportData): Markup {
+  const rows = pairs
+    .toSorted((a, b) => b.longestMs - a.longestMs)
+    .map(({ id, attempts, workedAtFirst, outages, totalMs }) => {
+      const also = outages.length > 0 && beforehand.includes(id) ? ['also failed before the run'] : []
+      const each =
+        [...outages.map(outageText), ...also].join('; ') || (workedAtFirst ? 'none' : 'did not work at first')
+      return [html`<code>${id}</code>`, attempts, outages.length === 0 ? '' : duration(totalMs), each]
+    })
   return htmlTable(
     'Connections by their longest interruption',
-    ['Pair', numeric('Attempts'), numeric('Longest'), numeric('At most'), numeric('Total'), 'Interruptions'],
-    pairs
-      .toSorted((a, b) => b.longestMs - a.longestMs)
-      .map(({ id, attempts, workedAtFirst, outages, longestMs, totalMs }) => [
-        html`<code>${id}</code>`,
-        attempts,
-        outages.length === 0 ? '' : duration(longestMs),
-        outages.length === 0 ? '' : duration(Math.max(...outages.map((one) => one.atMostMs ?? one.lengthMs))),
-        outages.length === 0 ? '' : duration(totalMs),
-        workedAtFirst ? interruptionsText(outages, beforehand.includes(id)) : 'did not work at first',
-      ]),
+    ['Pair', numeric('Attempts'), numeric('Total'), 'Interruptions'],
+    rows,
   )
 }

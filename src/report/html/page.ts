@@ -1,4 +1,5 @@
 import { shortDigest } from '../plan-summary.ts'
+import { dateAndTime } from '../times.ts'
 import { changeSection } from './changes.ts'
 import { findingSection } from './findings.ts'
 import { flowSection } from './flows.ts'
@@ -11,7 +12,6 @@ import { rejectSection } from './rejects.ts'
 import type { ReportData } from './report-data.ts'
 import { summary } from './summary.ts'
 import { timelineSection } from './timeline.ts'
-import { dateAndTime } from './times.ts'
 
 const contents = [
   ['story', 'Timeline'],

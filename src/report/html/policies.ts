@@ -1,6 +1,6 @@
 import { whyDifferent } from '../../cluster/policies/checks.ts'
 import type { PolicyDifference } from '../../cluster/policies/compare.ts'
-import { html, htmlTable, type Markup } from './html.ts'
+import { folded, html, htmlTable, type Markup } from './html.ts'
 import type { ReportData } from './report-data.ts'
 
 /** NetworkPolicies that kube-router and Cilium read differently. Connections that open come first. */
@@ -25,15 +25,7 @@ function differenceTable(caption: string, differences: readonly PolicyDifference
     ['Policy', 'Why', 'Connections', 'To do'],
     differences.map(({ policy, reason, connections }) => {
       const { why, fix } = whyDifferent(reason)
-      return [policy, why, connectionList(connections), fix]
+      return [policy, why, folded(connections.map((one) => html`<code>${one}</code><br>`)), fix]
     }),
   )
-}
-
-const mostShown = 3
-
-function connectionList(connections: readonly string[]): Markup {
-  const lines = (list: readonly string[]) => list.map((one) => html`<code>${one}</code><br>`)
-  const rest = connections.slice(mostShown)
-  return html`${lines(connections.slice(0, mostShown))}${rest.length === 0 ? null : html`<details><summary>${rest.length} more</summary>${lines(rest)}</details>`}`
 }

@@ -6,13 +6,15 @@ import { isOfStage } from '../../model/earlier-releases/stages.ts'
 import { releaseOfPlan } from '../../run/kept-files.ts'
 import { api, interruptedBy, policies, type RunData, uninterruptedText } from '../interrupted.ts'
 import { acceptedIn, lastFindings, lastVerdict, type VerdictGroup } from '../last-verdict.ts'
+import { digits } from '../numbers.ts'
 import { listedSteps, movesToCilium } from '../plan-summary.ts'
 import { activeMs, runHistory } from '../run-history.ts'
 import { standing } from '../status-text.ts'
+import { capitalised } from '../table.ts'
+import { fromTo } from '../times.ts'
 import { html, type Markup, type Part } from './html.ts'
 import { countCells, lastCells } from './matrix.ts'
 import type { ReportData } from './report-data.ts'
-import { fromTo } from './times.ts'
 
 /** What happened in a few sentences, and the most important numbers. */
 export function summary(data: ReportData): Markup {
@@ -75,7 +77,7 @@ const verdictMarkup = (groups: readonly VerdictGroup[]): Markup =>
 export function outcomeOf(state: RunState): Markup {
   const outcome = standing(state)
   const sort = state.finished === 'done' ? 'good' : state.finished === 'rolled-back' ? 'undone' : 'open'
-  return html`<p class="outcome ${sort}"><b>${outcome.charAt(0).toUpperCase() + outcome.slice(1)}</b></p>`
+  return html`<p class="outcome ${sort}"><b>${capitalised(outcome)}</b></p>`
 }
 
 export const figuresMarkup = (figures: readonly KeyFigure[]): Markup =>
@@ -157,8 +159,8 @@ function compared({ comparison }: ReportData): KeyFigure[] {
     ]
   }
   return [
-    ...figure('Attempts that failed', comparison?.failures, ({ share }) => `${(100 * share).toFixed(1)} %`),
-    ...figure('Refused packets per hour', comparison?.rejects, ({ perHour }) => perHour.toFixed(0)),
+    ...figure('Attempts that failed', comparison?.failures, ({ share }) => `${digits(100 * share)} %`),
+    ...figure('Refused packets per hour', comparison?.rejects, ({ perHour }) => digits(perHour)),
   ]
 }
 

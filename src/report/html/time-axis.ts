@@ -1,7 +1,8 @@
 import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
+import { visible } from '../../base/visible.ts'
 import type { Pause, RunHistory } from '../run-history.ts'
-import { isNarrow, shownText } from './figure.ts'
+import { isNarrow } from './figure.ts'
 
 /** Positions of times in a picture of a run. Long pauses are shortened, to leave room for the rest. */
 interface TimeAxis {
@@ -21,14 +22,11 @@ interface Span {
 const pauseShare = 0.04
 /** Pauses shorter than this share are not shortened. */
 const longPauseShare = 0.15
-const seconds = 1000
-const minutes = 60 * seconds
-const hours = 60 * minutes
-const stepsMs = [
-  ...[1, 2, 5, 10, 15, 30].map((count) => count * seconds),
-  ...[1, 2, 5, 10, 15, 30].map((count) => count * minutes),
-  ...[1, 2, 3, 6, 12, 24].map((count) => count * hours),
-]
+const stepsS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10_800, 21_600, 43_200]
+
+/** The shortest round time that divides a length into at most so many parts, or else a day. */
+export const roundStep = (lengthMs: number, most: number): number =>
+  1000 * (stepsS.find((seconds) => lengthMs / 1000 / seconds <= most) ?? 86_400)
 
 /**
  * @param pauses in order, not overlapping, within the whole
@@ -51,15 +49,11 @@ export function timeAxis(whole: Span, pauses: readonly Span[], tickCount: number
   }
 
   const length = Math.max(1000, at(whole.untilMs))
-  const step = stepsMs.find((ms) => length / ms <= tickCount) ?? 24 * hours
+  const step = roundStep(length, tickCount)
   // A run without long pauses lasts a day at most, so this list stays short.
-  const candidates = spansBetween(whole, cut).flatMap(({ fromMs, untilMs }) => {
-    const first = Math.ceil(fromMs / step) * step
-    return Array.from(
-      { length: Math.max(0, Math.floor((untilMs - first) / step) + 1) },
-      (_, index) => first + index * step,
-    )
-  })
+  const candidates = spansBetween(whole, cut).flatMap(({ fromMs, untilMs }) =>
+    Plot.numberInterval(step).range(fromMs, untilMs + 1),
+  )
   const ticks: { at: number; label: string }[] = []
   for (const ms of candidates) {
     const place = at(ms)
@@ -78,7 +72,7 @@ function spansBetween(whole: Span, cut: readonly Span[]): Span[] {
   }))
 }
 
-const clock = (ms: number, stepMs: number) => new Date(ms).toISOString().slice(11, stepMs < minutes ? 19 : 16)
+const clock = (ms: number, stepMs: number) => new Date(ms).toISOString().slice(11, stepMs < 60_000 ? 19 : 16)
 
 /** The same time is at the same position in all pictures with the same width and margins. */
 export function axisOf(history: RunHistory, width: number): TimeAxis {
@@ -138,5 +132,5 @@ export function pauseMarks(axis: TimeAxis, pauses: readonly Pause[], axisPixels:
 
 function pauseText({ fromMs, untilMs, reason }: Pause): string {
   const why = reason ?? 'migrate was killed, or its machine failed'
-  return shownText(`${why}. Resumed after ${duration(untilMs - fromMs)}`)
+  return visible(`${why}. Resumed after ${duration(untilMs - fromMs)}`)
 }

@@ -1,9 +1,10 @@
 import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
+import { visible } from '../../base/visible.ts'
 import type { Plan } from '../../engine/model.ts'
 import type { Interruption } from '../outages.ts'
 import type { RunHistory, TaskEnd } from '../run-history.ts'
-import { isNarrow, type Picture, shortened, shownText } from './figure.ts'
+import { isNarrow, type Picture, shortened } from './figure.ts'
 import { apart, axisOf, pauseMarks, pixelsOf, place, timeScale } from './time-axis.ts'
 
 /** What was interrupted, and when. */
@@ -35,8 +36,8 @@ export const ends: Readonly<Record<TaskEnd, { name: string; colour: string }>> =
   running: { name: 'running', colour: 'var(--running)' },
 }
 
-export const awayText = ({ what, startMs, endMs, wayBack }: Away) =>
-  shownText(
+const awayText = ({ what, startMs, endMs, wayBack }: Away) =>
+  visible(
     `${what}: ${endMs === null ? 'not ended' : duration(endMs - startMs)}${wayBack ? ', during the rollback' : ''}`,
   )
 
@@ -62,21 +63,21 @@ export function timelinePicture({ plan, history, targets, bands, away }: Timelin
     const full = `${band.number} ${band.title}`
     const fits = (text: string) => (x2 - x1) / msPerPixel > pixelsOf(text) + 2
     const text = fits(full) ? full : fits(String(band.number)) ? String(band.number) : ''
-    const title = shownText(`${full}: ${duration(band.endMs - band.startMs)}`)
-    return { row: 'phases', x1, x2, middle: (x1 + x2) / 2, text: shownText(text), title }
+    const title = visible(`${full}: ${duration(band.endMs - band.startMs)}`)
+    return { row: 'phases', x1, x2, middle: (x1 + x2) / 2, text: visible(text), title }
   })
   const checks = history.steps
     .filter(({ stepId }) => stepOf.get(stepId)?.kind !== 'change')
     .map(({ stepId, startMs, endMs }) => ({
       row: 'checks',
       ...bar(startMs, endMs),
-      title: shownText(`${titleOf(stepId)}: ${duration(endMs - startMs)}`),
+      title: visible(`${titleOf(stepId)}: ${duration(endMs - startMs)}`),
     }))
   const tasks = history.tasks.map(({ stepId, target, end, startMs, endMs, error }) => ({
     row: target,
     ...bar(startMs, endMs),
     colour: ends[end].colour,
-    title: shownText(
+    title: visible(
       `${target}: ${titleOf(stepId)}: ${ends[end].name}, ${duration(endMs - startMs)}${error === null ? '' : `: ${error}`}`,
     ),
   }))

@@ -1,12 +1,11 @@
-import { outagesOf } from '../../../src/evidence/outages/outages.ts'
-import { interruptedText } from '../../../src/report/run-end.ts'
 import { createHash } from 'node:crypto'
 import { parseHTML } from 'linkedom'
 import { expect, test } from 'vitest'
-import { duration } from '../../../src/base/duration.ts'
 import type { JournalEntry, JournalRecord } from '../../../src/engine/records.ts'
+import { outagesOf } from '../../../src/evidence/outages/outages.ts'
 import { reportPage } from '../../../src/report/html/page.ts'
 import type { ReportData } from '../../../src/report/html/report-data.ts'
+import { interruptedText } from '../../../src/report/run-end.ts'
 import { measuredRun, oneServerRun, recordedRun } from './report-fixture.ts'
 
 type Page = ReturnType<typeof parseHTML>['document']
@@ -53,7 +52,7 @@ test('the key figures of a recorded run', () => {
     /58 changes on 4 nodes and in the API.*killed once, and the run was resumed/,
   )
   expect(textOf(recordedRun, '#connectivity figcaption')).toMatch(/Refused at once before, and timing out now: 10/)
-  expect(textOf(recordedRun, '#findings')).toMatch(/Checks of the run: 36 fine/)
+  expect(textOf(recordedRun, '#findings')).toMatch(/Checks of the run: 17 fine/)
 })
 
 test('it begins with what moved to what, whether that worked, what was interrupted, and what was accepted', () => {
@@ -133,10 +132,10 @@ test('says what was not measured, and which command measures it', () => {
 })
 
 test('with evidence from before and after: rates with intervals, causes with figures, better pairs', () => {
-  expect(textOf(measuredRun, '.key')).toMatch(/Refused packets per hour 2148 → 0/)
-  expect(textOf(measuredRun, '#rejects figcaption')).toMatch(/358 packets, 2148 per hour \(95 % interval \d+ to \d+\)/)
+  expect(textOf(measuredRun, '.key')).toMatch(/Refused packets per hour 2,148 → 0/)
+  expect(textOf(measuredRun, '#rejects figcaption')).toMatch(/358 packets, or 2,148 \([\d,]+ to [\d,]+\) per hour/)
   expect(textOf(measuredRun, '#connectivity figcaption')).toMatch(/Worse: 0\. Better: 14\./)
-  expect(textOf(measuredRun, '.finding')).toMatch(/2112 \/h.*1830 to 2400 \/h/)
+  expect(textOf(measuredRun, '.finding')).toMatch(/2,112\/h.*1,830 to 2,400/)
   expect(textOf(measuredRun, '.finding')).toMatch(/\? unknown variant B/)
   expect(textOf(measuredRun, '#findings')).toMatch(/gone ?\d+ of \d+ probes .* before, 0 of \d+ now/)
 })

@@ -1,5 +1,3 @@
-import { duration } from '../../base/duration.ts'
-
 /** `2026-11-21 12:59:06` (UTC, because a report is also read in other time zones). */
 export function dateAndTime(ms: number): string {
   return new Date(ms).toISOString().slice(0, 19).replace('T', ' ')
@@ -19,9 +17,4 @@ export function fromTo(fromMs: number, untilMs: number): string {
 export function clockSince(ms: number, fromMs: number): string {
   const [time, from] = [dateAndTime(ms), dateAndTime(fromMs)]
   return time.startsWith(from.slice(0, 10)) ? clockTime(ms) : time
-}
-
-/** `+1 min 4 s` since the start. */
-export function since(ms: number, fromMs: number): string {
-  return ms - fromMs < 1000 ? '+0 s' : `+${duration(ms - fromMs)}`
 }
