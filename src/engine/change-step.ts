@@ -14,6 +14,7 @@ import {
   undoNote,
 } from './model.ts'
 import { nextCommandText, rollbackCommand } from './next-commands.ts'
+import type { StepAnswer } from './operator.ts'
 import { factsSoFar, lockTargets, type NextChange, refuseObstacle, type Session, stopRun } from './session.ts'
 import { nextTaskId, notUndone, type TaskState } from './state.ts'
 import { endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
@@ -80,7 +81,7 @@ async function checkFirst<Facts, World>(
   session.checkedMs = clock.nowMs()
 }
 
-async function ask<Facts, World>(session: Session<Facts, World>, planned: PlannedStep) {
+async function ask<Facts, World>(session: Session<Facts, World>, planned: PlannedStep): Promise<StepAnswer> {
   const { context } = session
   const tasks = targetsOf(planned).map((target) => taskOf(session, planned.stepId, target))
   const canSkip = planned.skippable !== undefined && !tasks.some(hasBegun)

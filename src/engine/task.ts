@@ -170,5 +170,3 @@ export async function endOnTrouble<Facts, World>(
   })
   throw new FailedError(lines.join('\n'), { ...context, host: first.target, step: stepId, nextCommand }, first.error)
 }
-
-export { allEnded } from './all-ended.ts'

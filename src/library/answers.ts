@@ -3,9 +3,9 @@
  * before planning, kept in the plan file, and read again before the step runs.
  */
 import { InputError } from '../base/errors.ts'
+import { allEnded } from '../engine/all-ended.ts'
 import type { Json } from '../engine/json.ts'
 import type { FactsReader, Target } from '../engine/model.ts'
-import { allEnded } from '../engine/task.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import type { Access } from './target.ts'
 

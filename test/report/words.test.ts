@@ -16,9 +16,6 @@ const ours: Record<string, RegExp> = {
   unreachable: /\b(is|are|were) silent\b|\bsilent nodes?\b/i,
 }
 
-/** Old titles must stay, for their ids. */
-const exempt = ['src/model/earlier-releases/findings.ts']
-
 function textsIn(node: unknown): string[] {
   if (typeof node !== 'object' || node === null) return []
   const { type, value } = node as { type?: string; value?: unknown }
@@ -45,9 +42,7 @@ test('our own words are found in texts, and not in ids, commands or comments', (
 
 test('no text of the product has them', () => {
   const files = globSync(['src/**/*.ts', 'runbooks/*.ts', 'examples/**/*.ts'], { cwd: root })
-  const found = files
-    .filter((file) => !exempt.includes(file))
-    .flatMap((file) => complaints(readFileSync(root + file, 'utf8')).map((text) => `${file}: ${text}`))
+  const found = files.flatMap((file) => complaints(readFileSync(root + file, 'utf8')).map((text) => `${file}: ${text}`))
   expect(files).toContain('src/cli/commands.ts')
   expect(found).toEqual([])
 })
