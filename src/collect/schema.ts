@@ -31,6 +31,7 @@ import { neededSchema } from '../cluster/values/chart-objects.ts'
 import { refuseLaterFormat, refuseOtherKind } from '../engine/formats.ts'
 import { parsedJson } from '../engine/json.ts'
 import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../model/facts/facts.ts'
+import { otherKeys } from '../model/facts/facts.ts'
 import { handoverSchema } from '../moves/in-place/facts.ts'
 import { interfacesSchema } from '../moves/in-place/interfaces.ts'
 import { movedSchema } from '../moves/in-place/moved-pods.ts'
@@ -130,27 +131,7 @@ export const factsSchema = z.object({
 /** The families that are read once for the whole cluster. */
 export const clusterFamilies: readonly ClusterFamily[] = factsSchema
   .keyof()
-  .exclude([
-    'format',
-    'cluster',
-    'readAt',
-    'nodes',
-    'silent',
-    'unprobed',
-    'hasPool',
-    'accepted',
-    'answers',
-    'answersFor',
-    'ended',
-    'chart',
-    'repository',
-    'poolAnswers',
-    'jobImages',
-    'flows',
-    'formerFlows',
-    'baseline',
-    'moveStart',
-  ]).options
+  .options.filter((key): key is typeof key & ClusterFamily => !otherKeys.some((other) => other === key))
 
 /**
  * Facts from a file.

@@ -16,7 +16,7 @@ import {
 import { nextCommandText, rollbackCommand } from './next-commands.ts'
 import type { StepAnswer } from './operator.ts'
 import { factsSoFar, lockTargets, type NextChange, refuseObstacle, type Session, stopRun } from './session.ts'
-import { nextTaskId, notUndone, type TaskState } from './state.ts'
+import { isInForce, nextTaskId, notUndone, type TaskState } from './state.ts'
 import { endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
 import { wavesOf } from './waves.ts'
 
@@ -67,9 +67,8 @@ async function checkFirst<Facts, World>(
   [target]: readonly Target[],
 ): Promise<void> {
   const { lastCheck, clock } = session.context
-  const tasks = [...(session.state().steps.get(id)?.tasks.values() ?? [])]
   // A restart that was interrupted is finished first. The check would wait for its node.
-  const isUntouched = tasks.every((task) => notUndone(task).length === 0)
+  const isUntouched = !isInForce(session.state(), id)
   const isStale = clock.nowMs() - (session.checkedMs ?? Number.NEGATIVE_INFINITY) > freshMs
   if (!lastCheck || target === undefined || !(pointOfNoReturn !== undefined || (checksFirst && isUntouched && isStale)))
     return
@@ -83,12 +82,12 @@ async function checkFirst<Facts, World>(
 
 async function ask<Facts, World>(session: Session<Facts, World>, planned: PlannedStep): Promise<StepAnswer> {
   const { context } = session
-  const tasks = targetsOf(planned).map((target) => taskOf(session, planned.stepId, target))
-  const canSkip = planned.skippable !== undefined && !tasks.some(hasBegun)
-  const statuses = targetsOf(planned).map((target, index) => ({ target, status: tasks[index]?.status ?? 'pending' }))
+  const taskOn = (target: Target) => taskOf(session, planned.stepId, target)
+  const canSkip = planned.skippable !== undefined && !targetsOf(planned).map(taskOn).some(hasBegun)
+  const tasks = targetsOf(planned).map((target) => ({ target, status: taskOn(target)?.status ?? 'pending' }))
   context.emit({ kind: 'step-asked', step: planned })
   const canRollBack = rollbackCommand(session.state()) === 'migrate rollback'
-  const answer = await context.operator.confirm(planned, { canSkip, canRollBack, tasks: statuses })
+  const answer = await context.operator.confirm(planned, { canSkip, canRollBack, tasks })
   if (answer === 'skip' && !canSkip) throw new InputError(`step ${planned.stepId} can't be skipped`)
   context.emit({ kind: 'step-answered', stepId: planned.stepId, answer })
   return answer
@@ -118,7 +117,8 @@ async function runWaves<Facts, World>(
       const job = await findJob(session, planned, step, target)
       if (job !== null) jobs.push(job)
     }
-    await stopIfAsked(session, planned)
+    // Between tasks the run can stop at once: nothing has to be finished first.
+    if (session.context.interrupts.stop.aborted) await stopRun(session, `stopped during: ${planned.title}`, step.id)
     const ends = await allEnded(
       jobs.map(async (job) => ({ target: job.target, trouble: await makeChange(session, step, job, wave) })),
     )
@@ -140,12 +140,6 @@ async function checkEffects<Facts, World>(
 }
 
 const isTrouble = (end: { target: Target; trouble: Trouble | null }): end is TaskTrouble => end.trouble !== null
-
-/** Between tasks the run can stop at once: nothing has to be finished first. */
-async function stopIfAsked<Facts, World>(session: Session<Facts, World>, planned: PlannedStep): Promise<void> {
-  if (session.context.interrupts.stop.aborted)
-    await stopRun(session, `stopped during: ${planned.title}`, planned.stepId)
-}
 
 /** Locks the targets and reads their facts again. */
 async function readFacts<Facts, World>(

@@ -6,10 +6,10 @@ import { afterFailure } from './failure.ts'
 import { faultPoint } from './fault-point.ts'
 import { loadRecords, runGate } from './gate-step.ts'
 import { letGo } from './let-go.ts'
-import { type ChangeStep, CLUSTER, type GateStep, type PlannedStep, type RecordStep, type Step } from './model.ts'
+import { type ChangeStep, CLUSTER, type PlannedStep, type RecordStep, type Step } from './model.ts'
 import { rollbackTowards } from './next-commands.ts'
 import { undoSteps } from './rollback.ts'
-import { awaitLocks, lostStep, type RunContext, type Session, stopRun, withSession } from './session.ts'
+import { awaitLocks, lostStep, type RunContext, type Session, stepsAfter, stopRun, withSession } from './session.ts'
 import { isInForce, isPassed } from './state.ts'
 import { note } from './task.ts'
 
@@ -91,7 +91,7 @@ async function goForward<Facts, World>(session: Session<Facts, World>, until: st
   let phaseId: string | null = null
   for (const [index, planned] of wanted.entries()) {
     // A step that was reopened has a checkpoint, and has still to end.
-    if (isPassed(state, planned.stepId) && !isReliedOn(session, index)) continue
+    if (isPassed(state, planned.stepId) && !isReliedOn(session, planned.stepId)) continue
     // The run was past this place before the runbook gained the step.
     if (planned.gained && index < reached) continue
     if (planned.stage && lastStageAt !== -1 && index > lastStageAt) continue
@@ -124,13 +124,11 @@ async function goForward<Facts, World>(session: Session<Facts, World>, until: st
 }
 
 /** Whether this step is a precondition of a change that has not begun. What it saw for an earlier command may be days old. */
-function isReliedOn<Facts, World>({ context: { plan }, steps, state }: Session<Facts, World>, at: number): boolean {
-  const gate = steps.get(plan.steps[at]?.stepId ?? '')
+function isReliedOn<Facts, World>(session: Session<Facts, World>, stepId: string): boolean {
+  const { steps, state } = session
+  const gate = steps.get(stepId)
   if (gate?.kind !== 'gate' || !gate.isPrecondition) return false
-  const next = plan.steps
-    .slice(at)
-    .map(({ stepId }) => steps.get(stepId))
-    .find((step) => step?.kind === 'change' && step.effects)
+  const next = stepsAfter(session, stepId).find((step) => step?.kind === 'change' && step.effects)
   return next !== undefined && !isInForce(state(), next.id) && !state().checkpoints.includes(next.id)
 }
 
@@ -143,7 +141,9 @@ async function runStep<Facts, World>(
   wanted: readonly PlannedStep[],
 ): Promise<'done' | 'rollback'> {
   const step = session.steps.get(planned.stepId)
-  if (step === undefined) return await passOver(session, planned)
+  // A step of an earlier release that the runbook no longer needs. One that is half done can't be left so.
+  if (step === undefined && isInForce(session.state(), planned.stepId)) throw lostStep(session, planned.stepId)
+  if (step === undefined) return await skip(session, planned.stepId)
   if (step.kind === 'change' && isNeedless(session, step, wanted))
     return await skip(session, step.id, step.supersededBy)
   if (step.kind === 'change') return await runChangeStep(session, planned, step)
@@ -161,12 +161,6 @@ const isNeedless = <Facts, World>(
   wanted: readonly PlannedStep[],
 ): boolean =>
   !context.operator.mayStop && wanted.some(({ stepId }) => stepId === supersededBy) && !isInForce(state(), id)
-
-/** A step of an earlier release that the runbook no longer needs. One that is half done can't be left so. */
-async function passOver<Facts, World>(session: Session<Facts, World>, { stepId }: PlannedStep): Promise<'done'> {
-  if (isInForce(session.state(), stepId)) throw lostStep(session, stepId)
-  return await skip(session, stepId)
-}
 
 async function skip<Facts, World>(
   session: Session<Facts, World>,
@@ -194,12 +188,8 @@ async function runRecord<Facts, World>(session: Session<Facts, World>, step: Rec
 }
 
 /** The next step, if it is a gate that would read all of the record again. One reading serves both. */
-function gateThatCovers<Facts, World>(
-  { context, steps }: Session<Facts, World>,
-  { id, reads }: RecordStep<Facts>,
-): GateStep<Facts> | null {
-  const planned = context.plan.steps
-  const next = steps.get(planned[planned.findIndex(({ stepId }) => stepId === id) + 1]?.stepId ?? '')
+function gateThatCovers<Facts, World>(session: Session<Facts, World>, { id, reads }: RecordStep<Facts>) {
+  const [next] = stepsAfter(session, id)
   const isPlain = next?.kind === 'gate' && next.targets === undefined && next.preflight !== true
   return isPlain && reads.every((one) => next.reads.includes(one)) ? next : null
 }

@@ -13,7 +13,7 @@ import {
 import { nextCommandText } from './next-commands.ts'
 import { untilStopped, WaitStopped } from './operator.ts'
 import { awaiting, isUnexplained, limitAfterProgress, newFindings, retries } from './patience.ts'
-import { deletion, refuseObstacle, type Session, stopRun } from './session.ts'
+import { deletion, refuseObstacle, type Session, stepsAfter, stopRun } from './session.ts'
 
 export const factsRead = { id: 'facts-read', title: 'the cluster can be read' } as const
 
@@ -37,16 +37,16 @@ export async function runGate<Facts, World>(
   const following = gatesAfter(session, step)
   const together = [...new Set([step, ...following].flatMap(({ reads }) => reads))]
   // No task is running, so the first Ctrl-C ends the check at once.
-  const ifStopped = (error: unknown): Promise<never> =>
-    error instanceof WaitStopped
-      ? stopRun(session, `stopped while waiting: ${planned.title}`, planned.stepId)
-      : Promise.reject(error)
+  const unlessStopped = <Result>(work: () => Promise<Result>): Promise<Result> =>
+    untilStopped(interrupts.stop, work).catch((error: unknown) => {
+      if (!(error instanceof WaitStopped)) throw error
+      return stopRun(session, `stopped while waiting: ${planned.title}`, planned.stepId)
+    })
   let families: readonly string[] = together
   let firstFailed: string | undefined
   for (let isFirst = true; ; isFirst = false) {
     const lookBeganMs = clock.nowMs()
-    const reading = () => read(session, step, families, records)
-    const unread = isFirst && isRead ? null : await untilStopped(interrupts.stop, reading).catch(ifStopped)
+    const unread = isFirst && isRead ? null : await unlessStopped(() => read(session, step, families, records))
     if (unread === null && step.preflight !== true) await refuseObstacle(session, step.id)
     const findings = unread === null ? step.check(session.facts, records, notesOf(session)) : [unread]
     const found = findings.filter(isBlocking)
@@ -84,19 +84,15 @@ export async function runGate<Facts, World>(
     const more = !step.isLimitFixed && found.some(isUnexplained) ? (inProgress?.reads ?? []) : []
     families = [...new Set([...step.reads, ...more])]
     context.emit({ kind: 'gate-waiting', stepId: step.id, remainingMs, findings: explained })
-    await untilStopped(interrupts.stop, () => clock.sleep(Math.min(pauseMs, remainingMs), interrupts.stop)).catch(
-      ifStopped,
-    )
+    await unlessStopped(() => clock.sleep(Math.min(pauseMs, remainingMs), interrupts.stop))
   }
 }
 
 /** The pre-flight gates that follow this one without another step between, and ask the same targets. */
-function gatesAfter<Facts, World>({ context, steps }: Session<Facts, World>, gate: GateStep<Facts>): GateStep<Facts>[] {
+function gatesAfter<Facts, World>(session: Session<Facts, World>, gate: GateStep<Facts>): GateStep<Facts>[] {
   if (gate.preflight !== true) return []
-  const ids = context.plan.steps.map(({ stepId }) => stepId)
   const gates: GateStep<Facts>[] = []
-  for (const id of ids.slice(ids.indexOf(gate.id) + 1)) {
-    const step = steps.get(id)
+  for (const step of stepsAfter(session, gate.id)) {
     if (step?.kind !== 'gate' || step.preflight !== true || step.targets !== gate.targets) break
     gates.push(step)
   }
@@ -104,12 +100,8 @@ function gatesAfter<Facts, World>({ context, steps }: Session<Facts, World>, gat
 }
 
 /** The next step, if it is a gate that reads nothing else. */
-function alsoReadFor<Facts, World>(
-  { context, steps }: Session<Facts, World>,
-  gate: GateStep<Facts>,
-): GateStep<Facts>[] {
-  const ids = context.plan.steps.map(({ stepId }) => stepId)
-  const next = steps.get(ids[ids.indexOf(gate.id) + 1] ?? '')
+function alsoReadFor<Facts, World>(session: Session<Facts, World>, gate: GateStep<Facts>): GateStep<Facts>[] {
+  const [next] = stepsAfter(session, gate.id)
   const isCovered =
     next?.kind === 'gate' && next.targets === gate.targets && next.reads.every((one) => gate.reads.includes(one))
   return isCovered && gate.preflight !== true ? [next] : []

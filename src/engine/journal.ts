@@ -47,6 +47,7 @@ interface TornLine {
   asideName: string
 }
 
+const utf8 = new TextDecoder('utf-8', { fatal: true })
 const chainStart = '0'.repeat(64)
 
 /**
@@ -99,7 +100,7 @@ function readEntries(name: string, bytes: Uint8Array): Chain {
     if (newline === -1) break
     const isLast = newline === bytes.length - 1
     const line = bytes.subarray(chain.goodBytes, newline)
-    const value = parseLine(line)
+    const value = unlessThrown(() => parseJson(utf8.decode(line)))
     if (value === undefined && isLast) break
     chain.entries.push(checkLine(name, chain, value))
     chain.head = sha256(line)
@@ -108,16 +109,6 @@ function readEntries(name: string, bytes: Uint8Array): Chain {
   // Copies, because the caller may change its own.
   checked.set(name, { bytes: Buffer.from(bytes.subarray(0, chain.goodBytes)), chain })
   return { ...chain, entries: [...chain.entries] }
-}
-
-const utf8 = new TextDecoder('utf-8', { fatal: true })
-
-function parseLine(line: Uint8Array): unknown {
-  try {
-    return parseJson(utf8.decode(line))
-  } catch {
-    return undefined
-  }
 }
 
 function checkLine(name: string, chain: Chain, value: unknown): JournalEntry {

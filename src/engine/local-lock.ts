@@ -4,17 +4,14 @@ import { readFileSync } from 'node:fs'
 import { link, open, readFile, readlink, rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { dirname } from 'node:path'
-import { hasErrno, InputError } from '../base/errors.ts'
+import { hasErrno, InputError, nullIfMissing, unlessThrown } from '../base/errors.ts'
 import { syncFolder } from './durable-file.ts'
 import { type LockOwner, type LockPlace, lockOwnerSchema } from './lock.ts'
 
 /** A lock file on the operator's machine, 0600. It appears with its whole content, so nobody reads half of it. */
 export function localLock(path: string): LockPlace {
   const inspect = async (): Promise<LockOwner | null> => {
-    const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT') return null
-      throw error
-    })
+    const text = await readFile(path, 'utf8').catch(nullIfMissing)
     return text === null ? null : parseLock(path, text)
   }
   return {
@@ -62,13 +59,10 @@ function parseLock(path: string, text: string): LockOwner {
 
 /** When a process started, in ticks since the boot. null: it does not run, or is a zombie. undefined: /proc can't be read. */
 function startTicksOf(pid: number): number | null | undefined {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
-    const [state, ...fields] = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-    return state === 'Z' || state === 'X' ? null : Number(fields[18])
-  } catch {
-    return undefined
-  }
+  const stat = unlessThrown(() => readFileSync(`/proc/${pid}/stat`, 'utf8'))
+  if (stat === undefined) return undefined
+  const [state, ...fields] = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+  return state === 'Z' || state === 'X' ? null : Number(fields[18])
 }
 
 type Process = Pick<LockOwner, 'host' | 'bootId' | 'pid' | 'startTicks'>

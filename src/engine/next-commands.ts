@@ -1,5 +1,5 @@
 import { checkpointName } from './checkpoint-name.ts'
-import { hasNoChanges, isUntouched, notUndone, type RunState } from './state.ts'
+import { changesInForce, hasNoChanges, isInForce, isUntouched, type RunState } from './state.ts'
 
 /**
  * The commands with which a run can continue. Errors and `status` name only these: a rollback that would be refused is not
@@ -17,15 +17,13 @@ export function nextCommandText(state: RunState): string {
 
 /** The latest step with a change in force that can't be undone. undefined: there is none. */
 const lastIrreversibleStep = (state: RunState) =>
-  [...state.steps.values()].findLast(({ tasks }) =>
-    [...tasks.values()].flatMap(notUndone).some(({ canUndo }) => !canUndo),
-  )
+  [...state.steps.keys()].findLast((stepId) => changesInForce(state, stepId).some(({ canUndo }) => !canUndo))
 
 /** The checkpoints that a rollback can return to. */
 export function reachableCheckpoints(state: RunState): readonly string[] {
   const step = lastIrreversibleStep(state)
   if (step === undefined) return state.checkpoints
-  const index = state.checkpoints.indexOf(step.stepId)
+  const index = state.checkpoints.indexOf(step)
   return index === -1 ? [] : state.checkpoints.slice(index)
 }
 
@@ -63,10 +61,8 @@ export function rollbackCommand(state: RunState): string | null {
     return rollbackTowards(state.isSuperseded ? beforeRun(state.runId) : null)
   const [to] = reachableCheckpoints(state)
   if (to === undefined) return null
-  const steps = [...state.steps.values()]
-  const later = steps.slice(steps.findIndex(({ stepId }) => stepId === to) + 1)
-  const isAnyLeft = later.some(({ tasks }) => [...tasks.values()].flatMap(notUndone).length > 0)
-  return isAnyLeft ? rollbackTowards(to) : null
+  const ids = [...state.steps.keys()]
+  return ids.slice(ids.indexOf(to) + 1).some((stepId) => isInForce(state, stepId)) ? rollbackTowards(to) : null
 }
 
 /** @param to the checkpoint that is kept. null: none */

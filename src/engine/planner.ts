@@ -1,3 +1,4 @@
+import { defined } from '../base/defined.ts'
 import { InputError } from '../base/errors.ts'
 import { digestOf, type Json } from './json.ts'
 import {
@@ -75,8 +76,36 @@ export function planStep<Facts, World>(
     const limit = step.kind === 'gate' ? { timeoutMs: step.timeoutMs } : {}
     return { planned: { ...describe(phase, step), ...limit }, after: before }
   }
-  const changes = planChanges(step, before, unsettled)
-  return { planned: { ...describe(phase, step), ...describeChanges(step, changes, before) }, after: changes.facts }
+  const { operation, order, risk, timeoutMs, skippable } = step
+  const targets = step.targets(before)
+  const tasks: PlannedTask[] = []
+  const unread: Target[] = []
+  let after = before
+  for (const target of targets) {
+    // Parallel tasks run at the same time, so none may depend on the result of another.
+    const change = operation.diff(order === 'parallel' ? before : after, target)
+    if (change === null) {
+      if (unsettled.includes(target)) unread.push(target)
+      continue
+    }
+    tasks.push({ target, change, fingerprint: operation.fingerprint(change), rendering: operation.render(change) })
+    after = operation.predict(after, target, change)
+  }
+  const mayChange = [...tasks.map(({ target }) => target), ...unread]
+  const planned = {
+    ...describe(phase, step),
+    operation: operation.name,
+    order,
+    risk,
+    undo: undoNote(operation.undo),
+    timeoutMs,
+    ...defined({ skippable }),
+    ...(mayChange.length === 0 ? {} : describeEffects(step, before, mayChange)),
+    targets: [...targets],
+    ...(unread.length === 0 ? {} : { unread }),
+    tasks,
+  }
+  return { planned, after }
 }
 
 /**
@@ -101,37 +130,6 @@ export function stepsById<Facts, World>(phases: readonly Phase<Facts, World>[]):
   return steps
 }
 
-interface PlannedChanges<Facts> {
-  targets: readonly Target[]
-  unread: Target[]
-  tasks: PlannedTask[]
-  /** The facts after this step. */
-  facts: Facts
-}
-
-function planChanges<Facts, World>(
-  step: ChangeStep<Facts, World>,
-  before: Facts,
-  unsettled: readonly Target[],
-): PlannedChanges<Facts> {
-  const { operation } = step
-  const targets = step.targets(before)
-  const tasks: PlannedTask[] = []
-  const unread: Target[] = []
-  let facts = before
-  for (const target of targets) {
-    // Parallel tasks run at the same time, so none may depend on the result of another.
-    const change = operation.diff(step.order === 'parallel' ? before : facts, target)
-    if (change === null) {
-      if (unsettled.includes(target)) unread.push(target)
-      continue
-    }
-    tasks.push({ target, change, fingerprint: operation.fingerprint(change), rendering: operation.render(change) })
-    facts = operation.predict(facts, target, change)
-  }
-  return { targets, unread, tasks, facts }
-}
-
 function describe<Facts, World>({ id, title, stage }: Phase<Facts, World>, step: Step<Facts, World>): PlannedStep {
   return {
     phaseId: id,
@@ -145,48 +143,26 @@ function describe<Facts, World>({ id, title, stage }: Phase<Facts, World>, step:
   }
 }
 
-function describeChanges<Facts, World>(
-  step: ChangeStep<Facts, World>,
-  { targets, unread, tasks }: PlannedChanges<Facts>,
-  before: Facts,
-): Partial<PlannedStep> {
-  const { operation, order, risk, timeoutMs, skippable } = step
-  const mayChange = [...tasks.map(({ target }) => target), ...unread]
-  return {
-    operation: operation.name,
-    order,
-    risk,
-    undo: undoNote(operation.undo),
-    timeoutMs,
-    ...(skippable === undefined ? {} : { skippable }),
-    ...(mayChange.length === 0 ? {} : describeEffects(step, before, mayChange)),
-    targets: [...targets],
-    ...(unread.length === 0 ? {} : { unread }),
-    tasks,
-  }
-}
-
 /** What the operator must know about a step that changes something. */
 function describeEffects<Facts, World>(
   step: ChangeStep<Facts, World>,
   before: Facts,
   targets: readonly Target[],
 ): Partial<PlannedStep> {
-  const { outage, exposure, pointOfNoReturn, takesMs, order } = step
-  const availability = step.availability?.(before, targets)
+  const { outage, delays, exposure, pointOfNoReturn, takesMs, order } = step
   const waves = step.waves?.sizes(before, targets)
   const turns = waves?.length ?? (order === 'serial' ? targets.length : 1)
-  return {
-    ...(waves === undefined ? {} : { waves }),
-    ...(outage === undefined ? {} : { outage: { ...outage } }),
-    ...(availability === undefined ? {} : { membersUp: availability }),
-    ...(step.afterwards === undefined ? {} : { afterwards: step.afterwards(before) }),
-    ...(step.delays === undefined ? {} : { delays: step.delays }),
-    ...(exposure === undefined ? {} : { exposure }),
-    ...(pointOfNoReturn === undefined ? {} : { pointOfNoReturn }),
-    ...(step.guard === undefined ? {} : { guard: step.guard(before, targets) }),
-    ...(takesMs === undefined ? {} : { takesMs: takesMs * turns + (step.waves?.betweenMs ?? 0) * (turns - 1) }),
-  }
+  return defined({
+    waves,
+    outage: outage && { ...outage },
+    membersUp: step.availability?.(before, targets),
+    afterwards: step.afterwards?.(before),
+    delays,
+    exposure,
+    pointOfNoReturn,
+    guard: step.guard?.(before, targets),
+    takesMs: takesMs === undefined ? undefined : takesMs * turns + (step.waves?.betweenMs ?? 0) * (turns - 1),
+  })
 }
 
 function changesDigest(steps: readonly PlannedStep[]): string {

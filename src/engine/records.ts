@@ -11,6 +11,9 @@ const recordFile = z.string().regex(/^records\/[A-Za-z0-9][\w.-]*\.json$/, 'expe
 /** `seq` of the intent that a later record belongs to. */
 const intent = z.int().nonnegative()
 
+/** How a change or its undo has failed. `inDoubt`: it is not known how the task ended. */
+const failure = { taskId, stepId, target, intent, error: z.string(), inDoubt: z.boolean() }
+
 /** A process says in its first record how it writes. One journal can have lines of several releases. */
 const writer = { format: z.int().positive().exactOptional(), toolVersion: z.string().exactOptional() }
 
@@ -51,16 +54,7 @@ const recordSchema = z.discriminatedUnion('kind', [
   /** Written before a target is changed. `change` holds everything that undo needs. */
   z.strictObject({ kind: z.literal('intent'), taskId, stepId, target, change: changeSchema, undo: undoSchema }),
   z.strictObject({ kind: z.literal('done'), taskId, stepId, target, intent }),
-  z.strictObject({
-    kind: z.literal('failed'),
-    taskId,
-    stepId,
-    target,
-    intent,
-    error: z.string(),
-    /** True: it is not known how the task ended. */
-    inDoubt: z.boolean(),
-  }),
+  z.strictObject({ kind: z.literal('failed'), ...failure }),
   /**
    * The facts show that no change is needed. With `intent`: an unfinished task of this run turned out to be complete.
    */
@@ -99,15 +93,7 @@ const recordSchema = z.discriminatedUnion('kind', [
   }),
   z.strictObject({ kind: z.literal('undo-intent'), taskId, stepId, target, intent }),
   z.strictObject({ kind: z.literal('undone'), taskId, stepId, target, intent }),
-  z.strictObject({
-    kind: z.literal('undo-failed'),
-    taskId,
-    stepId,
-    target,
-    intent,
-    error: z.string(),
-    inDoubt: z.boolean(),
-  }),
+  z.strictObject({ kind: z.literal('undo-failed'), ...failure }),
   z.strictObject({ kind: z.literal('rollback-finished'), to: z.string().nullable(), findings: failed }),
 ])
 export type JournalRecord = z.infer<typeof recordSchema>

@@ -11,7 +11,7 @@ import { inReverseOrder } from './reverse-order.ts'
 import { inRounds } from './rounds.ts'
 import type { Down } from './rounds-model.ts'
 import { awaitLocks, changeStep, type RunContext, type Session, stateOfAll, stopRun, withSession } from './session.ts'
-import { type IntentState, isInForce, nextTaskId, notUndone, type RunState } from './state.ts'
+import { beforeUndo, changesInForce, type IntentState, isInForce, nextTaskId, type RunState } from './state.ts'
 import { note } from './task.ts'
 import { countAsUndone, type RollbackStep, targetsOf } from './undo.ts'
 
@@ -35,8 +35,7 @@ export function rollbackSteps(plan: Plan, state: RunState, to: string | null): r
   const steps: RollbackStep[] = []
   for (const planned of plan.steps.slice(kept).toReversed()) {
     const { stepId, title } = planned
-    const tasks = [...(state.steps.get(stepId)?.tasks.values() ?? [])]
-    const made = tasks.flatMap(notUndone).toSorted((a, b) => b.seq - a.seq)
+    const made = changesInForce(state, stepId).toSorted((a, b) => b.seq - a.seq)
     const intents = planned.gained && steps.length > 0 ? [...missedIntents(planned, state, made), ...made] : made
     if (intents.length > 0) steps.push({ stepId, title, intents })
   }
@@ -56,9 +55,7 @@ function missedIntents({ stepId, tasks }: PlannedStep, state: RunState, made: re
       change,
       outcome: 'done',
       canUndo: true,
-      undo: 'none',
-      undoTaskId: null,
-      undoAttempts: 0,
+      ...beforeUndo,
       taskId: nextTaskId(stepId, target, state.steps.get(stepId)?.tasks.get(target)),
     }))
 }
@@ -102,7 +99,7 @@ export async function undoSteps<Facts, World>(
   /** A later run keeps nothing. */
   const stepsOf = (one: Session<Facts, World>) =>
     rollbackSteps(one.context.plan, one.state(), one === session ? to : null)
-  for (const one of all) refuseImpossible(one, one.state(), stepsOf(one))
+  for (const one of all) refuseImpossible(one, stepsOf(one))
   const plan = joinedPlan(
     context.plan,
     session.later.map((one) => one.context),
@@ -168,17 +165,13 @@ export async function undoSteps<Facts, World>(
 }
 
 /** Throws before anything is undone, and says what is possible instead. */
-function refuseImpossible<Facts, World>(
-  session: Session<Facts, World>,
-  state: RunState,
-  steps: readonly RollbackStep[],
-): void {
+function refuseImpossible<Facts, World>(session: Session<Facts, World>, steps: readonly RollbackStep[]): void {
   for (const { stepId, title, intents } of steps) {
     const { undo } = changeStep(session, stepId).operation
     if (!('impossible' in undo)) continue
     throw new BlockedError(`${title} (${targetsOf(intents).join(', ')}) can't be rolled back: ${undo.impossible}`, {
       step: stepId,
-      nextCommand: nextCommandText(state),
+      nextCommand: nextCommandText(session.state()),
     })
   }
 }

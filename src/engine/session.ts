@@ -23,7 +23,7 @@ import { nextCommandText, rollbackTowards } from './next-commands.ts'
 import { type Emit, type Interrupts, type Operator, StoppedError, type WorseError } from './operator.ts'
 import { stepsById } from './planner.ts'
 import type { Rounds } from './rounds-model.ts'
-import { followState, hasNoChanges, type IntentState, notUndone, type RunState, takenOverKey } from './state.ts'
+import { changesInForce, followState, hasNoChanges, type IntentState, type RunState, takenOverKey } from './state.ts'
 
 /** The facts that record steps save in the run's folder. */
 export interface RecordFiles {
@@ -386,16 +386,19 @@ export function factsSoFar<Facts, World>(
   state: RunState,
 ): Facts {
   let facts = context.initialFacts
-  for (const { stepId, tasks } of state.steps.values()) {
+  for (const stepId of state.steps.keys()) {
     const step = steps.get(stepId)
     if (step?.kind !== 'change') continue
-    for (const task of tasks.values()) {
-      for (const intent of notUndone(task)) {
-        if (intent.outcome === 'done') facts = step.operation.predict(facts, intent.target, intent.change)
-      }
-    }
+    for (const { outcome, target, change } of changesInForce(state, stepId))
+      if (outcome === 'done') facts = step.operation.predict(facts, target, change)
   }
   return facts
+}
+
+/** The steps that the plan has after this one. undefined: the runbook has lost that step. */
+export function stepsAfter<Facts, World>({ context, steps }: Session<Facts, World>, id: string) {
+  const ids = context.plan.steps.map(({ stepId }) => stepId)
+  return ids.slice(ids.indexOf(id) + 1).map((one) => steps.get(one))
 }
 
 /** The step that undoes the changes of this one. */

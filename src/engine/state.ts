@@ -22,6 +22,9 @@ export interface IntentState {
   readonly undoAttempts: number
 }
 
+/** What every intent begins with. */
+export const beforeUndo = { undo: 'none', undoTaskId: null, undoAttempts: 0 } as const
+
 export interface TaskState {
   readonly target: Target
   readonly status: TaskStatus
@@ -107,11 +110,7 @@ export const isUntouched = (state: RunState): boolean =>
   state.finished === null && state.direction === 'forward' && hasNoChanges(state)
 
 /** Whether none of the run's changes is in force. */
-export function hasNoChanges(state: RunState): boolean {
-  return [...state.steps.values()].every((step) =>
-    [...step.tasks.values()].every((task) => notUndone(task).length === 0),
-  )
-}
+export const hasNoChanges = (state: RunState): boolean => !state.steps.keys().some((id) => isInForce(state, id))
 
 /**
  * The task id for the next attempt. A task in doubt keeps its id: the next attempt completes it. After a known outcome
@@ -202,18 +201,8 @@ class Fold {
         break
       case 'intent': {
         const { seq, taskId, stepId, target, change } = entry
-        const intent: Draft<IntentState> = {
-          seq,
-          taskId,
-          stepId,
-          target,
-          change,
-          outcome: 'in-doubt',
-          canUndo: !('impossible' in entry.undo),
-          undo: 'none',
-          undoTaskId: null,
-          undoAttempts: 0,
-        }
+        const canUndo = !('impossible' in entry.undo)
+        const intent = { seq, taskId, stepId, target, change, outcome: 'in-doubt', canUndo, ...beforeUndo } as const
         this.#intents.set(seq, intent)
         const task = this.#task(stepId, target)
         task.intents.push(intent)
@@ -336,17 +325,13 @@ class Fold {
 
   /** A step, to change it. */
   #step(stepId: string): StepDraft {
-    const step = this.#steps.get(stepId) ?? { stepId, status: 'started', tasks: new Map(), state: null }
+    const step = this.#steps.getOrInsert(stepId, { stepId, status: 'started', tasks: new Map(), state: null })
     step.state = null
-    this.#steps.set(stepId, step)
     return step
   }
 
   #task(stepId: string, target: Target): TaskDraft {
-    const { tasks } = this.#step(stepId)
-    const task = tasks.get(target) ?? { target, intents: [], foundDone: false, reopened: false }
-    tasks.set(target, task)
-    return task
+    return this.#step(stepId).tasks.getOrInsert(target, { target, intents: [], foundDone: false, reopened: false })
   }
 
   #intentOf({ seq, intent }: { seq: number; intent: number }): Draft<IntentState> {
@@ -379,6 +364,11 @@ function statusOf({ intents, foundDone, reopened }: TaskDraft): TaskStatus {
   return intents.length > 0 ? 'undone' : 'pending'
 }
 
-/** Whether a change of this step is, or may be, in force. */
-export const isInForce = ({ steps }: RunState, stepId: string): boolean =>
-  [...(steps.get(stepId)?.tasks.values() ?? [])].some((task) => notUndone(task).length > 0)
+/** The changes of this step that are, or may be, in force. */
+export const changesInForce = ({ steps }: RunState, stepId: string): IntentState[] =>
+  [...(steps.get(stepId)?.tasks.values() ?? [])].flatMap(notUndone)
+
+export const isInForce = (state: RunState, stepId: string): boolean => changesInForce(state, stepId).length > 0
+
+export const isInForceOn = ({ steps }: RunState, stepId: string, target: Target): boolean =>
+  notUndone(steps.get(stepId)?.tasks.get(target) ?? { intents: [] }).length > 0

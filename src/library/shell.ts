@@ -2,6 +2,7 @@ import type { Command, Node } from '../access/ssh/node.ts'
 import { outcomeError, script } from '../access/ssh/run.ts'
 import { createRedactor } from '../access/ssh/secrets.ts'
 import { quote as posixQuote } from '../base/quote.ts'
+import { allEnded } from '../engine/all-ended.ts'
 import { seeManual } from './definition.ts'
 import { mistake, placeOf } from './place.ts'
 
@@ -49,7 +50,7 @@ interface Limits {
 }
 
 /** @returns with `$`, a function that waits for the commands that nobody awaited, and throws what they threw */
-export function shellOn(node: Node, limits: Limits): { $: Shell; settle(): Promise<void> } {
+export function shellOn(node: Node, limits: Limits): { $: Shell; settle(): Promise<unknown> } {
   const forgotten = new Set<Promise<Output>>()
   const shell = (options: ShellOptions): Shell =>
     ((first: TemplateStringsArray | ShellOptions, ...values: unknown[]) => {
@@ -79,13 +80,7 @@ export function shellOn(node: Node, limits: Limits): { $: Shell; settle(): Promi
       }
       return running
     }) as Shell
-  return {
-    $: shell({}),
-    async settle() {
-      await Promise.allSettled(forgotten)
-      await Promise.all(forgotten)
-    },
-  }
+  return { $: shell({}), settle: () => allEnded(forgotten) }
 }
 
 function checked(options: unknown): ShellOptions {

@@ -1,4 +1,4 @@
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdtempDisposable, readFile, writeFile } from 'node:fs/promises'
 import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { BlockedError, FailedError, InputError } from '../base/errors.ts'
@@ -52,21 +52,17 @@ export async function approve(planPath: string, plan: Plan, approvals: Approvals
 /** Who has approved this plan. Signatures that do not match count for nothing. */
 export async function approversOf(planPath: string, plan: Plan, { keys }: Approvals): Promise<string[]> {
   const signers = Object.entries(keys).map(([name, key]) => `${name} namespaces="${namespace}" ${key}\n`)
-  const folder = await mkdtemp(join(tmpdir(), 'cni-migrate-'))
-  try {
-    const signersFile = join(folder, 'allowed_signers')
-    await writeFile(signersFile, signers.join(''))
-    const approvers: string[] = []
-    for (const name of Object.keys(keys)) {
-      const verify = ['-Y', 'verify', '-n', namespace, '-f', signersFile, '-I', name]
-      const signature = ['-s', signatureFile(planPath, name)]
-      const { code } = await run(['ssh-keygen', ...verify, ...signature], { stdin: message(plan) })
-      if (code === 0) approvers.push(name)
-    }
-    return approvers
-  } finally {
-    await rm(folder, { recursive: true })
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'cni-migrate-'))
+  const signersFile = join(folder.path, 'allowed_signers')
+  await writeFile(signersFile, signers.join(''))
+  const approvers: string[] = []
+  for (const name of Object.keys(keys)) {
+    const verify = ['-Y', 'verify', '-n', namespace, '-f', signersFile, '-I', name]
+    const signature = ['-s', signatureFile(planPath, name)]
+    const { code } = await run(['ssh-keygen', ...verify, ...signature], { stdin: message(plan) })
+    if (code === 0) approvers.push(name)
   }
+  return approvers
 }
 
 /** @throws BlockedError when fewer have approved the plan than the inventory wants */

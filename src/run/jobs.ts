@@ -131,11 +131,7 @@ export async function makeWayJob(inventory: OpenedInventory, person: Person, nex
   const today = inventory.with({ chart, wanted: inventory.readValuesFile() })
   if (plan.inventoryDigest === next.inventoryDigest && !hasOtherValues(run, today)) return null
   // As a rollback, it needs the settings that the run began with. That they have changed is no news.
-  const {
-    begin: _,
-    state: __,
-    ...job
-  } = await runToGoOn(inventory, { ...person, note() {} }, found, 'rollback', undefined)
+  const job = await runToGoOn(inventory, { ...person, note() {} }, found, 'rollback', undefined)
   const why = `the values or the nodes have changed, so run ${found.runId} ends after the stage ${stage}, and a new run applies them`
   return { ...job, work: (context) => finishAfter(context, stage, why) }
 }

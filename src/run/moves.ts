@@ -33,15 +33,8 @@ export function refuseOtherRange(runbook: string, { cilium, file }: Inventory): 
   }
 }
 
-interface MoveToCompare {
-  runbook: string
-  options: object
-  /** With the pod range that this move needs. */
-  inventory: Inventory
-}
-
-/** What `plan --compare` shows, the best move first. */
-export function movesToCompare(inventory: Inventory): MoveToCompare[] {
+/** What `plan --compare` shows, the best move first. Each inventory has the pod range that its move needs. */
+export function movesToCompare(inventory: Inventory) {
   const withRange = (podCidr: string): Inventory => ({
     ...inventory,
     cilium: { ...inventory.cilium, ...withPodCidr(podCidr) },

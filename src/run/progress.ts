@@ -5,8 +5,8 @@ import {
   type IntentState,
   isAtRest,
   isInForce,
+  isInForceOn,
   isPassed,
-  notUndone,
   type RunState,
 } from '../engine/state.ts'
 import type { Inventory } from '../inventory/schema.ts'
@@ -60,8 +60,7 @@ export function situationOf(run: PlannedRun, state: RunState, effects: Iterable<
 function isToCome(run: PlannedRun, state: RunState, { stepId, targets = [] }: PlannedStep): boolean {
   if (isPassed(state, stepId)) return false
   if (run.declared(stepId)?.effects?.some((one) => mayStopHalfWay.includes(one))) return targets.length > 0
-  const isUntouched = (target: string) =>
-    notUndone(state.steps.get(stepId)?.tasks.get(target) ?? { intents: [] }).length === 0
+  const isUntouched = (target: string) => !isInForceOn(state, stepId, target)
   return run.declared(stepId)?.waves ? targets.some(isUntouched) : targets.length > 0 && targets.every(isUntouched)
 }
 

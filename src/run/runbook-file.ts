@@ -11,7 +11,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { constants, runInThisContext } from 'node:vm'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { createRedactor } from '../access/ssh/secrets.ts'
-import { InputError, MigrateError, messageOf } from '../base/errors.ts'
+import { InputError, MigrateError, messageOf, unlessThrown } from '../base/errors.ts'
 import { readWritten } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
 import { sha256 } from '../engine/json.ts'
@@ -41,13 +41,8 @@ export function sourceOf({ file, texts }: RunbookTexts): SourceFile[] {
 }
 
 /** Whether every file still has this text, and passes the owner check. */
-export function isUnchanged({ file, texts }: RunbookTexts): boolean {
-  try {
-    return Object.entries(texts).every(([path, text]) => readText(resolve(dirname(file), path)) === text)
-  } catch {
-    return false
-  }
-}
+export const isUnchanged = ({ file, texts }: RunbookTexts): boolean =>
+  Object.entries(texts).every(([path, text]) => unlessThrown(() => readText(resolve(dirname(file), path))) === text)
 
 /** @throws InputError with file and line, when the runbook is wrong or others can change it */
 export async function loadRunbookFile(path: string): Promise<RunbookFile> {

@@ -9,7 +9,6 @@ import { InputError } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
 import { userName } from '../base/user.ts'
 import { isOwnDropIn } from '../cluster/k3s/flag-edits.ts'
-import { parseFacts } from '../collect/schema.ts'
 import { writeDurably } from '../engine/durable-file.ts'
 import { inheritedJournal, journalInMemory } from '../engine/inherit.ts'
 import { readJournal } from '../engine/journal.ts'
@@ -28,6 +27,7 @@ import { installedSchema } from '../rollback/take-over/installed-settings.ts'
 import { connect, type Person, systemClock } from './connections.ts'
 import { chartCopyIn, chartName, keepFiles } from './kept-files.ts'
 import { timeId } from './planning.ts'
+import { plannedRun } from './rollback-runs.ts'
 import { asFound, planTakeOver, type TakeOver } from './take-over-plan.ts'
 
 const fileOf = ({ dir }: RunFiles): string => join(dir, 'take-over.json')
@@ -56,7 +56,7 @@ export async function readTakeOver(
 ): Promise<TakeOver | null> {
   const now = new Date()
   const id = timeId(now)
-  const planned = earlier && (await (await store.openRun(earlier.runId)).plan())
+  const planned = earlier && (await plannedRun(store, earlier))
   // A take-over goes by the release, so no mark may refer to a value of this inventory.
   await using cluster = connect(inventoryWithoutSecrets(inventory), person, 'read')
   return await planTakeOver(cluster, inventory, {
@@ -64,15 +64,7 @@ export async function readTakeOver(
     createdAt: now.toISOString(),
     undoesAll,
     chartPath: chartCopyIn(join(store.root, 'runs', id, 'backups')),
-    earlier: planned && {
-      facts: parseFacts(
-        planned.facts,
-        `the facts of run ${earlier.runId}`,
-        'Use the version of migrate that made the run',
-      ),
-      plan: planned.plan,
-      hasRecord: earlier.state.records.has('before'),
-    },
+    earlier: planned && { ...planned, hasRecord: planned.state.records.has('before') },
   })
 }
 

@@ -6,16 +6,13 @@ type Kube = Facts['kube']
 const views = new WeakMap<Kube, Kube>()
 
 /** The cluster with its IPv6 addresses in place of the first ones, so that what judges IPv4 judges IPv6 too. */
-export function kubeOverIpv6(kube: Kube): Kube {
-  const view = views.get(kube) ?? {
+export const kubeOverIpv6 = (kube: Kube): Kube =>
+  views.getOrInsertComputed(kube, () => ({
     ...kube,
     nodes: kube.nodes.map((node) => ({ ...node, internalIp: node.internalIp6 ?? '', podCidr: node.podCidr6 ?? null })),
     pods: kube.pods.map((pod) => ({ ...pod, ip: pod.ip6 ?? null })),
     services: kube.services.map((service) => ({ ...service, clusterIp: service.clusterIp6 ?? null })),
-  }
-  views.set(kube, view)
-  return view
-}
+  }))
 
 /** The facts as a pair or a flow meets them. */
 export const inFamilyOf = (facts: Facts, { ipv6 }: { ipv6?: true }): Facts =>

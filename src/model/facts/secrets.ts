@@ -35,14 +35,8 @@ export function inventoryWithoutSecrets(inventory: Inventory): Inventory {
 const maxYamlLength = 100_000
 
 /** undefined: it cannot be read. The parser's errors would quote the text. */
-export function parsedYaml(text: string): unknown {
-  if (text.length > maxYamlLength) return undefined
-  try {
-    return parseYaml(text)
-  } catch {
-    return undefined
-  }
-}
+export const parsedYaml = (text: string): unknown =>
+  text.length > maxYamlLength ? undefined : unlessThrown(() => parseYaml(text))
 
 const withoutInventory = new Marks([])
 const hiders = new WeakMap<Marks, (text: string) => string>()

@@ -2,7 +2,7 @@ import { basename, dirname, resolve, sep } from 'node:path'
 import { type ObjectPlace, objectPath } from '../../access/kube/api.ts'
 import { KubeError } from '../../access/kube/errors.ts'
 import { fetchFile } from '../../access/ssh/files.ts'
-import { hasErrno, InputError } from '../../base/errors.ts'
+import { InputError, nullIfMissing } from '../../base/errors.ts'
 import { makeFolder, writeDurably } from '../../engine/durable-file.ts'
 import type { Target } from '../../engine/model.ts'
 import { readOwnFile } from '../../engine/own-file.ts'
@@ -30,14 +30,7 @@ export function fileBackups(folder: string): Backups {
       await makeFolder(dirname(local))
       return await fetchFile(node, path, local, tell)
     },
-    async get(target, name) {
-      try {
-        return await readOwnFile(pathOf(target, name))
-      } catch (error) {
-        if (hasErrno(error, 'ENOENT')) return null
-        throw error
-      }
-    },
+    get: async (target, name) => await readOwnFile(pathOf(target, name)).catch(nullIfMissing),
   }
 }
 

@@ -28,9 +28,7 @@ export function readTogether<Answer>(
   read: () => Promise<Answer>,
 ): Promise<Answer> {
   if (task.wave === undefined || !hasCompany(task)) return read()
-  const byKey = readsOfWaves.get(task.wave) ?? new Map<string, Reads>()
-  const reads: Reads = byKey.get(key) ?? { rested: Promise.resolve() }
-  readsOfWaves.set(task.wave, byKey.set(key, reads))
+  const reads = readsOfWaves.getOrInsert(task.wave, new Map()).getOrInsert(key, { rested: Promise.resolve() })
   reads.next ??= reads.rested.then(() => {
     const beganMs = clock.nowMs()
     const answer = read()

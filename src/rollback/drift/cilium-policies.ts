@@ -22,13 +22,13 @@ export const ciliumPoliciesEnd: Rule = {
     const before = new Set(policiesBeforeMove(facts))
     return (now.installation?.policies ?? [])
       .filter((name) => !before.has(name))
-      .map((name) => {
-        return here.harms(
+      .map((name) =>
+        here.harms(
           namesOf('cilium-policy-ends', [name]),
           `on flannel, nothing enforces Cilium's policy ${name}: ${changesWithout(now.kube, name)}. The rollback saves it in the run's folder, under backups/cluster/objects`,
           'write a NetworkPolicy for it, and then delete it',
-        )
-      })
+        ),
+      )
   },
   reason:
     'kube-router knows only NetworkPolicies. A pod that only a CiliumNetworkPolicy isolates is open on flannel. A pod that a NetworkPolicy isolates too loses what only the CiliumNetworkPolicy allows.',

@@ -1,4 +1,5 @@
 import type { KindRef, KubeApi, KubeObject } from '../../access/kube/api.ts'
+import { helmChart } from '../../access/kube/helm-release.ts'
 import { managersOf } from '../../access/kube/managed-by.ts'
 import { nullIfFailed } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
@@ -42,8 +43,7 @@ export const ciliumsAddon = 'Addon of Cilium: '
 
 /** Only the objects that are about to go say which manifest made them, and the plan may have been made without the API. */
 async function noteAddon({ kube }: World, task: TaskContext): Promise<void> {
-  const kinds = [daemonSet, { apiVersion: chartPlace.apiVersion, kind: 'HelmChart' }]
-  const objects = await Promise.all(kinds.map((kind) => kube.get(kind, 'cilium', namespace)))
+  const objects = await Promise.all([daemonSet, helmChart].map((kind) => kube.get(kind, 'cilium', namespace)))
   const addon = objects.flatMap((one) => (one ? managersOf(one) : [])).find(({ kind }) => kind === 'Addon')
   if (addon) await task.note(`${ciliumsAddon}${addon.name}`, `K3s has installed Cilium from its manifest ${addon.name}`)
 }

@@ -1,7 +1,7 @@
 /** What each node still lacks, and which actions are safe now. order.ts has the order. Pure. */
 import { CLUSTER, type Finding } from '../../engine/model.ts'
 import type { Action, Decision, Question } from '../../engine/rounds-model.ts'
-import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
+import { isInForce, isInForceOn, notUndone, type RunState } from '../../engine/state.ts'
 import { type Goal, isOwn, isRestart, type Placed } from './goal.ts'
 import { isHealthy, type Observed } from './observed.ts'
 import { order, type Part } from './order.ts'
@@ -41,10 +41,10 @@ export interface Memory {
  */
 function waitsForOwnStep({ goal, state, stuck, silent }: Round, { step, node }: Task): boolean {
   if (!isOwn(step, goal)) return false
-  const isOpenOn = (stepId: string, target: string): boolean =>
-    notUndone(state.steps.get(stepId)?.tasks.get(target) ?? { intents: [] }).length > 0
   const later = goal.steps.slice(0, goal.steps.indexOf(step)).filter((one) => isOwn(one, goal))
-  return later.some((one) => stuck.has(one) || (!node && silent.keys().some((name) => isOpenOn(one.stepId, name))))
+  return later.some(
+    (one) => stuck.has(one) || (!node && silent.keys().some((name) => isInForceOn(state, one.stepId, name))),
+  )
 }
 
 const isLeft = (_round: Round, { step, node, isOpen }: Task) => isOpen || (node && step.traits.remains?.(node))

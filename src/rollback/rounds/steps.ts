@@ -3,12 +3,11 @@
 import { underGuardsLeft, undoUnderGuard } from '../../changes/guard/under-guard.ts'
 import { stopCilium } from '../../changes/release/uninstalled.ts'
 import { itemsLeft, setAllSuspended } from '../../cluster/pods/suspended.ts'
-import { bind, CLUSTER } from '../../engine/model.ts'
-import type { Facts } from '../../model/facts/facts.ts'
+import { bind } from '../../engine/model.ts'
 import { runIdSchema } from '../../model/facts/names.ts'
 import { rollbackOnly, type StepTable } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
-import { all, minutes, onEveryNode } from '../../model/steps/step.ts'
+import { minutes, onCluster, onEveryNode } from '../../model/steps/step.ts'
 import { mustAnswer } from '../../model/steps/world.ts'
 import { cordonLeftBehind } from './cordon.ts'
 import { keeperRemoved } from './keeper-removed.ts'
@@ -45,8 +44,7 @@ export const rollbackOnlySteps = {
     why: "A timer that restores the node's network would undo what the rollback does, and K3s needs some space to start.",
     operation: nodesReady,
     undoneIn: 'ready',
-    targets: all,
-    order: 'parallel',
+    ...onEveryNode,
     timeoutMs: minutes(2),
   }),
 
@@ -55,8 +53,7 @@ export const rollbackOnlySteps = {
     why: 'A node that stays on Cilium can come back Ready, but without a pod network.',
     operation: cordonLeftBehind,
     undoneIn: 'cordon',
-    targets: () => [CLUSTER],
-    order: 'serial',
+    ...onCluster,
     timeoutMs: minutes(2),
   }),
 
@@ -69,22 +66,18 @@ export const rollbackOnlySteps = {
       run: (world, _target, _note, task) => stopCilium(world, task),
     }),
     undoneIn: 'agents',
-    targets: () => [CLUSTER],
-    order: 'serial',
+    ...onCluster,
     timeoutMs: minutes(10),
   }),
 
-  'take-over-way-back': {
-    ...rollbackOnly({
-      title: "remove what another machine's stages have left",
-      why: 'A take-over lacks the journal of the stages, which suspend CronJobs and may have probes of their own.',
-      operation: stagesLeft,
-      targets: () => [CLUSTER],
-      order: 'serial',
-      timeoutMs: minutes(5),
-    }),
-    when: (facts: Facts) => facts.moveStart !== undefined,
-  },
+  'take-over-way-back': rollbackOnly({
+    title: "remove what another machine's stages have left",
+    why: 'A take-over lacks the journal of the stages, which suspend CronJobs and may have probes of their own.',
+    operation: stagesLeft,
+    ...onCluster,
+    timeoutMs: minutes(5),
+    when: (facts) => facts.moveStart !== undefined,
+  }),
 
   'keeper-removed': {
     ...onEveryNode,

@@ -64,13 +64,8 @@ function refuseUnloaded({ name }: Node, k3s: K3s, { flags }: Origin): void {
   }
 }
 
-export interface FormerFlags {
-  k3s: K3s
-  /** By name, as the step's undo looks for them. They may hold secrets. */
-  backups: Map<string, Uint8Array>
-}
-
-export async function formerFlags(node: Node, now: K3s, origin: Origin): Promise<FormerFlags> {
+/** `backups`: by name, as the step's undo looks for them. They may hold secrets. */
+export async function formerFlags(node: Node, now: K3s, origin: Origin) {
   refuseUnloaded(node, now, origin)
   const k3s = { ...now, files: { ...now.files }, flags: { ...now.flags } }
   const backups = new Map<string, Uint8Array>()

@@ -44,14 +44,8 @@ const chartObject = z.object({
   }),
 })
 
-export interface InstalledChart {
-  version: string | undefined
-  /** Only K3s renders it. With `install: helm` both are absent, and the inventory names the chart. */
-  repo?: string | undefined
-  packed?: Uint8Array | undefined
-}
-
-export async function readInstalledChart(kube: KubeApi, { kube: { cilium } }: Facts): Promise<InstalledChart> {
+/** `repo` or `packed` only if K3s renders it. With `install: helm`, the inventory names the chart. */
+export async function readInstalledChart(kube: KubeApi, { kube: { cilium } }: Facts) {
   const object = await kube.get(helmChart, 'cilium', 'kube-system')
   const { repo, chartContent } = chartObject.safeParse(object).data?.spec ?? {}
   const version = cilium.chart?.version ?? (await readHelmRelease(kube, 'kube-system', 'cilium'))?.version

@@ -6,7 +6,7 @@ import { z } from 'zod'
 import { readFile, removeFile, writeFileAtomic } from '../../access/ssh/files.ts'
 import type { Node } from '../../access/ssh/node.ts'
 import { stateFolder } from '../../access/ssh/state-folder.ts'
-import { FailedError } from '../../base/errors.ts'
+import { FailedError, unlessThrown } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { purgeOf } from '../../changes/cleanup/purge.ts'
 import { backendNames } from '../../cluster/flannel/network.ts'
@@ -90,12 +90,8 @@ export async function readOrigin(node: Node): Promise<KeptOrigin | null> {
       next: `Find out who has changed that file. To continue the move without that file, delete it on ${node.name}: docs/recovery.md#from-another-machine`,
     })
   if (file.bytes.length > mostBytes) throw refusal('it is too large')
-  let value: unknown
-  try {
-    value = parseJson(Buffer.from(file.bytes).toString())
-  } catch {
-    throw refusal('it is not JSON')
-  }
+  const value = unlessThrown(() => parseJson(Buffer.from(file.bytes).toString()))
+  if (value === undefined) throw refusal('it is not JSON')
   const { data, error } = keptSchema.safeParse(value)
   if (data !== undefined) return data
   throw refusal(`${error.issues[0]?.path.slice(0, 2).join('.').slice(0, 80)} has an invalid value`)

@@ -1,5 +1,6 @@
 /** The facts without the move, so that it can be planned again. What no step's change depends on stays as it is now. Pure. */
 
+import { unreachable } from '../../access/kube/read.ts'
 import { ciliumFiles, pluginsOfOthers } from '../../changes/cleanup/cilium.ts'
 import { purgeOf } from '../../changes/cleanup/purge.ts'
 import { admittedLabel, hasLabels, labelsOf } from '../../cluster/cilium/labels.ts'
@@ -67,15 +68,5 @@ export const unmovedKube = (kube: Facts['kube']): Facts['kube'] => ({
   })),
   policies: kube.policies.filter(({ isCorrection }) => !isCorrection),
   protectedPolicies: [],
-  cilium: {
-    chart: null,
-    config: null,
-    daemonSet: null,
-    agents: [],
-    operatorReady: 0,
-    kinds: [],
-    nodes: [],
-    endpoints: [],
-    policies: [],
-  },
+  cilium: { ...unreachable('').cilium, policies: [] },
 })

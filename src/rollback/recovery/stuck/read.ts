@@ -199,6 +199,12 @@ interface Discovery {
   unread: StuckNamespace['unread']
 }
 
+/** For `catch`: names in `unread` what the API has refused to list. */
+const noteIn = (unread: Discovery['unread'], what: string) => (error: unknown) => {
+  if (!(error instanceof KubeError)) throw error
+  unread.push({ what, why: error.message })
+}
+
 /**
  * Asks the API which resources it has, as the namespace controller does. Groups that do not answer are named in
  * `unread`.
@@ -210,22 +216,11 @@ async function discover(api: KubeApi): Promise<Discovery> {
   const unread: Discovery['unread'] = []
   const found = await Promise.all(
     versions.map(async (apiVersion): Promise<Resource[]> => {
-      try {
-        const { resources } = await getJson(
-          api,
-          apiVersion === 'v1' ? '/api/v1' : `/apis/${apiVersion}`,
-          resourcesSchema,
-        )
-        return resources
-          .filter(
-            ({ name, namespaced, verbs }) => namespaced && pathName.safeParse(name).success && canBeDeleted(verbs),
-          )
-          .map(({ name, kind }) => ({ apiVersion, kind, plural: name }))
-      } catch (error) {
-        if (!(error instanceof KubeError)) throw error
-        unread.push({ what: apiVersion, why: error.message })
-        return []
-      }
+      const path = apiVersion === 'v1' ? '/api/v1' : `/apis/${apiVersion}`
+      const listed = await getJson(api, path, resourcesSchema).catch(noteIn(unread, apiVersion))
+      return (listed?.resources ?? [])
+        .filter(({ name, namespaced, verbs }) => namespaced && pathName.safeParse(name).success && canBeDeleted(verbs))
+        .map(({ name, kind }) => ({ apiVersion, kind, plural: name }))
     }),
   )
   return { resources: found.flat(), unread }
@@ -246,21 +241,16 @@ async function readRemaining(
     resources
       .filter(({ kind }) => kind !== 'Event')
       .map(async (resource): Promise<Remaining[]> => {
-        try {
-          const { items } = await getJson(api, objectPath({ ...resource, namespace }), objectsSchema)
-          return items.map(({ metadata: { name, uid, deletionTimestamp, finalizers } }) => ({
-            ...resource,
-            namespace,
-            name,
-            uid,
-            dueMs: timeMs(deletionTimestamp),
-            finalizers,
-          }))
-        } catch (error) {
-          if (!(error instanceof KubeError)) throw error
-          unread.push({ what: `${resource.plural} of ${resource.apiVersion}`, why: error.message })
-          return []
-        }
+        const ifRefused = noteIn(unread, `${resource.plural} of ${resource.apiVersion}`)
+        const listed = await getJson(api, objectPath({ ...resource, namespace }), objectsSchema).catch(ifRefused)
+        return (listed?.items ?? []).map(({ metadata: { name, uid, deletionTimestamp, finalizers } }) => ({
+          ...resource,
+          namespace,
+          name,
+          uid,
+          dueMs: timeMs(deletionTimestamp),
+          finalizers,
+        }))
       }),
   )
   const byUid = new Map(found.flat().map((object) => [object.uid, object]))
