@@ -39,14 +39,6 @@ export class JournalFailure extends FailedError {
   }
 }
 
-interface TornLine {
-  /** From 1. */
-  line: number
-  bytes: number
-  /** The file beside the journal that holds the torn line. */
-  asideName: string
-}
-
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 const chainStart = '0'.repeat(64)
 
@@ -55,19 +47,14 @@ const chainStart = '0'.repeat(64)
  * stopped. No node was changed because of it, so it is moved to a file of its own and reported. Any other damage is an
  * InputError.
  */
-export async function openJournal(
-  store: JournalStore,
-  clock: Clock,
-): Promise<{ journal: Journal; torn: TornLine | null }> {
+export async function openJournal(store: JournalStore, clock: Clock) {
   const bytes = await store.read()
   const { entries, head, goodBytes } = readEntries(store.name, bytes)
-  let torn: TornLine | null = null
-  if (goodBytes < bytes.length) {
-    const asideName = `journal.torn-${new Date(clock.nowMs()).toISOString().replaceAll(':', '')}`
-    await store.cut(goodBytes, asideName)
-    torn = { line: entries.length + 1, bytes: bytes.length - goodBytes, asideName }
-  }
-  return { journal: new Journal(store, clock, entries, head), torn }
+  const journal = new Journal(store, clock, entries, head)
+  if (goodBytes === bytes.length) return { journal, torn: null }
+  const asideName = `journal.torn-${new Date(clock.nowMs()).toISOString().replaceAll(':', '')}`
+  await store.cut(goodBytes, asideName)
+  return { journal, torn: { line: entries.length + 1, bytes: bytes.length - goodBytes, asideName } }
 }
 
 /** Only reads the entries and repairs nothing: for `status` and the report. */

@@ -6,7 +6,7 @@ import { formats, isEarlierRelease, isLaterRelease, ofLaterRelease } from './for
 import { joinedState } from './joined-runs.ts'
 import { type Journal, type JournalStore, lastWriter, openJournal } from './journal.ts'
 import { digestOf } from './json.ts'
-import { type HeldLocks, type LockOptions, takeLocks } from './lock.ts'
+import { type HeldLocks, type LockOptions, type LockOwner, takeLocks } from './lock.ts'
 import {
   type ChangeStep,
   CLUSTER,
@@ -263,7 +263,10 @@ async function openSession<Facts, World>(
     const { name } = runbook
     await journal.append({ kind: 'run-started', runId, planId, planDigest, runbook: name, params, ...writer })
   }
-  const recordedLocks = await recordLocks(context, journal, locks)
+  const { nonce, tookOver, broke, places, unasked } = locks
+  if (broke !== null) await recordBroken(journal, broke)
+  await journal.append({ kind: 'lock-taken', nonce, places, unasked, ...(tookOver && { tookOver: tookOver.nonce }) })
+  context.emit({ kind: 'lock-taken', places, unasked, tookOver: tookOver !== null })
   const facts = factsSoFar(context, steps, before)
   const sessions: Session<Facts, World>[] = []
   for (const one of context.later ?? []) {
@@ -279,7 +282,7 @@ async function openSession<Facts, World>(
     steps,
     facts,
     readFor: [],
-    recordedLocks,
+    recordedLocks: places,
     worse: new Map(),
     state,
   }
@@ -327,22 +330,8 @@ function checkChanges<Facts, World>(
   }
 }
 
-async function recordLocks<Facts, World>(
-  context: RunContext<Facts, World>,
-  journal: Journal,
-  locks: HeldLocks,
-): Promise<string[]> {
-  const { nonce, tookOver, broke } = locks
-  const places = [...locks.places]
-  const unasked = [...locks.unasked]
-  if (broke !== null) {
-    await journal.append({ kind: 'lock-broken', nonce: broke.nonce, runId: broke.runId, user: broke.user })
-  }
-  const took = tookOver === null ? {} : { tookOver: tookOver.nonce }
-  await journal.append({ kind: 'lock-taken', nonce, places, unasked, ...took })
-  context.emit({ kind: 'lock-taken', places, unasked, tookOver: tookOver !== null })
-  return places
-}
+const recordBroken = (journal: Journal, { nonce, runId, user }: LockOwner) =>
+  journal.append({ kind: 'lock-broken', nonce, runId, user })
 
 /**
  * Waits for the places that were slow when the session began in a hurry.
@@ -355,8 +344,7 @@ export async function awaitLocks<Facts, World>(
   if (locks.awaited.length > 0) context.emit({ kind: 'locks-awaited', places: locks.awaited })
   const down = await locks.settle()
   const { broke } = locks
-  if (broke !== null && !state().brokenRuns.has(broke.runId))
-    await journal.append({ kind: 'lock-broken', nonce: broke.nonce, runId: broke.runId, user: broke.user })
+  if (broke !== null && !state().brokenRuns.has(broke.runId)) await recordBroken(journal, broke)
   await recordLaterLocks(session)
   return down
 }

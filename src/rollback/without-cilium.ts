@@ -15,7 +15,7 @@ import type { Finding } from '../engine/model.ts'
 import { isInCidr } from '../model/facts/cidr.ts'
 import type { Facts, FamilyName } from '../model/facts/facts.ts'
 import type { Rule } from '../model/rules/rule.ts'
-import { about, firstFew, namesOf, orFine, readAgain } from '../model/steps/finding.ts'
+import { about, firstFew, harmTo, namesOf, orFine, readAgain } from '../model/steps/finding.ts'
 import { featuresLost } from '../moves/stages/installed-values.ts'
 
 const check = about('without-cilium', 'nothing of yours ends with Cilium')
@@ -66,14 +66,13 @@ export function addressesEnd({ balancers, kube }: Facts, comesBack = false): Fin
   const names = balancers.services
     .filter((one) => one.addresses.length > 0 && (one.class === null ? !hasOther : one.class.startsWith('io.cilium/')))
     .map(namespacedName)
-  if (names.length === 0) return []
-  return [
-    check.harms(
-      namesOf('address-ends', names),
-      `these Services have their addresses from Cilium's pools, and nothing will answer there: ${firstFew(names)}`,
-      'give them another load balancer first: MetalLB with the same addresses, or ServiceLB',
-    ),
-  ]
+  return harmTo(
+    check,
+    'address-ends',
+    names,
+    "these Services have their addresses from Cilium's pools, and nothing will answer there",
+    'give them another load balancer first: MetalLB with the same addresses, or ServiceLB',
+  )
 }
 
 /** An address of `externalIPs` that no node has answers only while Cilium announces it. */
@@ -84,14 +83,13 @@ function announcementsEnd(facts: Facts): Finding[] {
   const isAnnounced = (address: string) =>
     own.some((network) => isInCidr(address, network)) && !own.some((network) => network.startsWith(`${address}/`))
   const names = kube.services.filter(({ externalIps = [] }) => externalIps.some(isAnnounced)).map(namespacedName)
-  if (names.length === 0) return []
-  return [
-    check.harms(
-      namesOf('address-ends', names),
-      `no node has the externalIPs of these Services, and without Cilium's announcements nothing will answer there: ${firstFew(names)}`,
-      'give these addresses to a node or to another load balancer first',
-    ),
-  ]
+  return harmTo(
+    check,
+    'address-ends',
+    names,
+    "no node has the externalIPs of these Services, and without Cilium's announcements nothing will answer there",
+    'give these addresses to a node or to another load balancer first',
+  )
 }
 
 function encryptionEnds(facts: Facts): Finding[] {

@@ -9,7 +9,7 @@ import { InputError, MigrateError, nullIfFailed } from '../base/errors.ts'
 import { unlessAborted } from '../base/within.ts'
 import { collect } from '../collect/collect.ts'
 import type { RunState } from '../engine/state.ts'
-import { type Left, leftByRun } from '../evidence/diagnosis/left-by-run.ts'
+import { leftByRun } from '../evidence/diagnosis/left-by-run.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { type Connections, systemClock } from './connections.ts'
 
@@ -26,12 +26,6 @@ export const wasInterrupted = ({ finished, isTakenOver, steps }: RunState): bool
 const patienceMs = 10_000
 
 const nobody = { ask: (prompt: string) => Promise.reject(new InputError(`${prompt} is needed`)) }
-
-interface LeftNow {
-  left: Left[]
-  /** Nodes that could not be read, and `the API`. */
-  unread: string[]
-}
 
 async function hasKnownKey(node: Inventory['nodes'][number]): Promise<boolean> {
   try {
@@ -63,13 +57,11 @@ export async function glance<Seen>(
   }
 }
 
-export const leftNow = (inventory: Pick<Inventory, 'nodes'>): Promise<LeftNow | null> =>
+export const leftNow = (inventory: Pick<Inventory, 'nodes'>) =>
   glance(inventory, (cluster) => readLeft(cluster, AbortSignal.timeout(patienceMs)))
 
-export async function readLeft(
-  { nodes, kube }: Pick<Connections, 'nodes' | 'kube'>,
-  over: AbortSignal,
-): Promise<LeftNow> {
+/** `unread`: the nodes that could not be read, and `the API`. */
+export async function readLeft({ nodes, kube }: Pick<Connections, 'nodes' | 'kube'>, over: AbortSignal) {
   const orNull = <T>(reading: Promise<T>) => unlessAborted(over, reading, () => null).catch(nullIfFailed)
   const readNode = async (name: string) =>
     [name, await orNull(collect(nodes.get(name), ['guards'], { address: name, clock: systemClock }))] as const

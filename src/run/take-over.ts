@@ -68,21 +68,13 @@ export async function readTakeOver(
   })
 }
 
-export interface InheritedRun {
-  run: RunFiles
-  state: RunState
-  succession: Succession
-  /** Writes the journal, and works. Until the run has had the locks, it leaves no journal: the cluster may change without it. */
-  begin<Result>(work: () => Promise<Result>): Promise<Result>
-}
-
 /** @param written the person's inventory */
 export async function inheritedRun(
   store: RunStore,
   written: Inventory,
   { move, plan, facts, found, inventory, packedChart: chart, asFound, isRollback }: TakeOver,
   earlier?: RunSummary,
-): Promise<InheritedRun> {
+) {
   const run = await store.createRun(plan.id, { plan, facts })
   const backups = fileBackups(run.backupsDir)
   for (const [node, files] of move.backups) for (const [name, bytes] of files) await backups.put(node, name, bytes)
@@ -109,7 +101,8 @@ export async function inheritedRun(
     run,
     state: foldState(await readJournal(journalInMemory([bytes]))),
     succession,
-    async begin(work) {
+    /** Writes the journal, and works. Until the run has had the locks, it leaves no journal: the cluster may change without it. */
+    async begin<Result>(work: () => Promise<Result>): Promise<Result> {
       await writeDurably(run.journal.name, bytes)
       try {
         return await work()

@@ -84,6 +84,10 @@ export function newSince(former: readonly Finding[], found: readonly Finding[]):
 /** The names that accept one harm to each of these objects. An object's name must outlive its pods. */
 export const namesOf = (harm: string, objects: readonly string[]): string[] => objects.map((one) => `${harm}:${one}`)
 
+/** One harm to these objects, or nothing if there are none. The first few of them follow `what`. */
+export const harmTo = (check: About, harm: string, objects: readonly string[], what: string, fix: string): Finding[] =>
+  objects.length === 0 ? [] : [check.harms(namesOf(harm, objects), `${what}: ${firstFew(objects)}`, fix)]
+
 export const withCommands = (finding: Finding, commands: readonly NodeCommand[]): Finding =>
   commands.length === 0
     ? finding

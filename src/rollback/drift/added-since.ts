@@ -16,7 +16,7 @@ import { writtenValues } from '../../cluster/values/written.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule, Situation } from '../../model/rules/rule.ts'
-import { about, firstFew, namesOf, newSince } from '../../model/steps/finding.ts'
+import { about, firstFew, harmTo, namesOf, newSince } from '../../model/steps/finding.ts'
 import { hasBandwidthLimit } from '../../moves/in-place/network-needs.ts'
 import { keepsTunnel } from '../../moves/stages/native-routing.ts'
 import { watchNamespace } from '../../traffic/probes/representatives.ts'
@@ -63,14 +63,13 @@ function differOnFlannel(run: Situation, now: Facts, names: readonly string[]): 
     return policiesDiffer(differencesOnFlannel(now).filter(({ policy }) => names.includes(policy)))
   const older = new Set(Object.values(run.facts.moveStart ?? {}).flatMap(({ unenforced = [] }) => unenforced))
   const opened = names.filter((name) => !older.has(name))
-  if (opened.length === 0) return []
-  return [
-    checked.harms(
-      namesOf('policy-opens', opened),
-      `kube-router did not run before the move, so nothing will enforce these NetworkPolicies: ${firstFew(opened)}`,
-      'protect their pods in another way, and then delete these policies',
-    ),
-  ]
+  return harmTo(
+    checked,
+    'policy-opens',
+    opened,
+    'kube-router did not run before the move, so nothing will enforce these NetworkPolicies',
+    'protect their pods in another way, and then delete these policies',
+  )
 }
 
 /** A take-over is planned from the present facts. It can't tell what is older than the move, and so excuses nothing. */

@@ -12,18 +12,11 @@ import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule, Situation } from '../../model/rules/rule.ts'
-import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { about, firstFew, harmTo } from '../../model/steps/finding.ts'
 import { addressesEnd } from '../without-cilium.ts'
 import { leavesCilium } from './added-since.ts'
 
 const checked = about('addresses-back', 'LoadBalancer Services keep an address')
-
-const harm = (
-  kind: 'address-ends' | 'address-moves',
-  names: readonly string[],
-  what: string,
-  fix: string,
-): Finding[] => (names.length === 0 ? [] : [checked.harms(namesOf(kind, names), `${what}: ${firstFew(names)}`, fix)])
 
 /** ServiceLB opens each port of a Service on the nodes themselves, so only one Service can have it. */
 function underServiceLb({ kube }: Facts, served: readonly string[], newer: readonly string[]): Finding[] {
@@ -37,13 +30,15 @@ function underServiceLb({ kube }: Facts, served: readonly string[], newer: reado
     .filter((names) => names.length > 1 && names.some((name) => newer.includes(name)))
     .flat()
   return [
-    ...harm(
+    ...harmTo(
+      checked,
       'address-moves',
       newer,
       "these Services are newer than the run. They lose the pool's addresses, and ServiceLB opens their ports on the nodes' addresses",
       'delete these Services, or change their type to ClusterIP',
     ),
-    ...harm(
+    ...harmTo(
+      checked,
       'address-ends',
       [...new Set(colliding)],
       'ServiceLB gives a port to only one Service, so some of these will have no address',
@@ -53,7 +48,8 @@ function underServiceLb({ kube }: Facts, served: readonly string[], newer: reado
 }
 
 const underMetalLb = ({ pools }: MetalLb, newer: readonly BalancedService[]): Finding[] =>
-  harm(
+  harmTo(
+    checked,
     'address-ends',
     newer.filter((one) => !pools.some((pool) => holdsAddressOf(one, pool))).map(namespacedName),
     "these Services lose their addresses, which are in none of MetalLB's pools",
@@ -99,14 +95,14 @@ function serviceLbComesBack({ undone }: Situation, { nodes, kube }: Facts): Find
     .flatMap(({ k3s }) => k3s.flags['disable+']?.from ?? [])
     .filter((from) => isOwnDropIn(from) && !flagsSetBy(undone).some(({ path }) => path === from))
   const names = kube.services.filter(({ type }) => type === 'LoadBalancer').map(namespacedName)
-  if (file === undefined || names.length === 0) return []
-  return [
-    serviceLbBack.harms(
-      namesOf('address-ends', names),
-      `another machine's run has switched ServiceLB off. Without Cilium, these Services have no working address until you delete ${file} on the servers, and restart K3s there: ${firstFew(names)}`,
-      'roll back from the machine that has that run',
-    ),
-  ]
+  if (file === undefined) return []
+  return harmTo(
+    serviceLbBack,
+    'address-ends',
+    names,
+    `another machine's run has switched ServiceLB off. Without Cilium, these Services have no working address until you delete ${file} on the servers, and restart K3s there`,
+    'roll back from the machine that has that run',
+  )
 }
 
 /** A take-over does not know in which order the first machine has moved the addresses, and so leaves MetalLB as it is. */
@@ -116,14 +112,14 @@ function metalLbComesBack({ facts, undone }: Situation, { balancers }: Facts): F
   if (facts.moveStart === undefined || !metalLb || isUndone) return []
   const off = [metalLb.speaker, metalLb.controller ?? [], metalLb.advertisements].flat().filter(({ isOff }) => isOff)
   const names = services.filter((one) => one.class === metalLb.class && one.addresses.length > 0).map(namespacedName)
-  if (off.length === 0 || names.length === 0) return []
-  return [
-    metalLbBack.harms(
-      namesOf('address-ends', names),
-      `another machine's run has switched off MetalLB's ${firstFew(off.map(({ name }) => name))}. Without Cilium, these Services have no working address: ${firstFew(names)}`,
-      `roll back from the machine that has that run. Or switch these objects on yourself: their annotation ${formerAnnotation} has the former replicas or node selector`,
-    ),
-  ]
+  if (off.length === 0) return []
+  return harmTo(
+    metalLbBack,
+    'address-ends',
+    names,
+    `another machine's run has switched off MetalLB's ${firstFew(off.map(({ name }) => name))}. Without Cilium, these Services have no working address`,
+    `roll back from the machine that has that run. Or switch these objects on yourself: their annotation ${formerAnnotation} has the former replicas or node selector`,
+  )
 }
 
 export const addressesComeBack: Rule = {

@@ -11,7 +11,7 @@ import { writtenValues } from '../../cluster/values/written.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule, Situation } from '../../model/rules/rule.ts'
-import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { about, harmTo, namesOf } from '../../model/steps/finding.ts'
 import { hasBandwidthLimit, networkedPods } from '../../moves/in-place/network-needs.ts'
 import { featuresLost } from '../../moves/stages/installed-values.ts'
 import { keepsTunnel } from '../../moves/stages/native-routing.ts'
@@ -82,10 +82,11 @@ function builtSinceKept(run: Situation, now: Facts): Finding[] {
   const names = lost(now, present, former).filter((name) => !known.has(name))
   const ofObjects = Object.entries(effects).flatMap(([harm, effect]) => {
     const objects = names.flatMap((name) => (name.startsWith(`${harm}:`) ? name.slice(harm.length + 1) : []))
-    if (objects.length === 0) return []
-    return checked.harms(
-      namesOf(harm, objects),
-      `the rollback switches off a feature that you have begun to use since the run, so ${effect}: ${firstFew(objects)}`,
+    return harmTo(
+      checked,
+      harm,
+      objects,
+      `the rollback switches off a feature that you have begun to use since the run, so ${effect}`,
       'make these objects work without that feature first, or delete them',
     )
   })

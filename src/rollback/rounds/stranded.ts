@@ -1,7 +1,7 @@
 /** Which nodes have no pod network once the others are on flannel. To have lost SSH is no reason. Pure. */
 
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
-import { notUndone } from '../../engine/state.ts'
+import { isInForceOn } from '../../engine/state.ts'
 import { hasOurCordon } from './cordon.ts'
 import { isIn, isRestart, type Placed } from './goal.ts'
 import { switchedTo } from './observed.ts'
@@ -11,10 +11,9 @@ import type { Round } from './round.ts'
 function lacksFlannel({ goal, lastSeen, servers, state }: Round, name: string): boolean {
   const node = lastSeen.get(name)
   if (node !== undefined) return !runsFlannel(node)
-  const taskOf = ({ stepId }: Placed) => state.steps.get(stepId)?.tasks.get(name) ?? { intents: [] }
-  const hasActed = (step: Placed) =>
-    taskOf(step).intents.length > 0 && state.steps.get(step.stepId)?.status !== 'undone'
-  const open = goal.steps.filter((step) => notUndone(taskOf(step)).length > 0)
+  const hasActed = ({ stepId }: Placed) =>
+    state.steps.get(stepId)?.status !== 'undone' && state.steps.get(stepId)?.tasks.get(name)?.intents.length
+  const open = goal.steps.filter((step) => isInForceOn(state, step.stepId, name))
   // An agent has no flags of its own.
   const off = goal.all.filter(isIn(servers.includes(name) ? 'flags' : 'restarts')).filter((step) => !isRestart(step))
   return off.some(hasActed) && open.some(isIn('commit')) && open.some(isIn('restarts'))
