@@ -36,7 +36,7 @@ describe('an incomplete answer is an error:', () => {
       run: () => Promise.resolve({ kind: 'unknown', reason: 'connection lost', stdout: '', stderr: '', durationMs: 1 }),
     }
     await expect(collect(lost, ['cni'], options)).rejects.toThrow(
-      'it is not known whether this command finished: [facts] localhost nosuch.invalid: connection lost',
+      'it is not known whether this command finished: [facts]: connection lost',
     )
   })
 })

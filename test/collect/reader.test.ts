@@ -62,7 +62,7 @@ function setUp(over: { fail?: readonly string[]; refuse?: Error; nowMs?: () => n
       const sections = Object.keys(said).filter((one) => String(command.stdin).includes(`emit ${one} `))
       asked.push({ node: name, sections })
       expect(command.mode).toBe('read')
-      expect(command.argv).toEqual(['sh', '-s', '--', 'n1', 'n2'])
+      expect(command.argv).toEqual(['sh', '-s', '--'])
       if (over.refuse) throw over.refuse
       if (over.fail?.includes(name))
         return { kind: 'unknown', reason: 'connection lost', stdout: '', stderr: '', durationMs: 1 }
