@@ -114,17 +114,15 @@ export const ciliumAbsent: Operation<Facts, World, undefined, AbsentChange> = {
     return links.length + paths.length === 0 && rules === null ? null : { links: links.sort(), paths, rules }
   },
   predict(facts, target, change) {
-    const node = facts.nodes[target]
-    if (!node) return facts
-    const network = { ...node.network, links: node.network.links.filter(({ name }) => !change.links.includes(name)) }
-    const files = Object.fromEntries(
-      Object.entries(node.cni.files).flatMap(([path, file]) => {
+    const cleaned = withNode(facts, target, ({ network, cni }) => {
+      const links = network.links.filter(({ name }) => !change.links.includes(name))
+      const files = Object.entries(cni.files).flatMap(([path, file]) => {
         if (!change.paths.includes(path)) return [[path, file]]
         const original = path.slice(0, -backupSuffix.length)
-        return isRenamed(path) && !node.cni.files[original] ? [[original, { ...file, path: original }]] : []
-      }),
-    )
-    const cleaned = { ...facts, nodes: { ...facts.nodes, [target]: { ...node, network, cni: { files } } } }
+        return isRenamed(path) && !cni.files[original] ? [[original, { ...file, path: original }]] : []
+      })
+      return { network: { ...network, links }, cni: { files: Object.fromEntries(files) } }
+    })
     return change.rules ? netfilterPurged.predict(cleaned, target, change.rules) : cleaned
   },
   // Links change whenever a pod does, and after a reboot there are none.

@@ -28,12 +28,11 @@ export function kubeRouterGone(facts: Facts): Finding[] {
   return Object.values(facts.nodes).map((node) => {
     const here = kubeRouterGoneCheck.on(node.name)
     const left = purgeOf(node, 'kube-router')
-    return left === null
-      ? here.fine('no rules or ipsets')
-      : here.blocks(
-          `still to do: ${netfilterPurged.render(left).summary}`,
-          'something writes these rules again: find out what still runs kube-router',
-        )
+    return here.blocksIf(
+      left && `still to do: ${netfilterPurged.render(left).summary}`,
+      'something writes these rules again: find out what still runs kube-router',
+      'no rules or ipsets',
+    )
   })
 }
 
@@ -61,16 +60,15 @@ async function restoreSets(world: World, target: string, names: readonly string[
 /** The input for iptables-restore that puts missing rules back, by rule set. */
 async function missingRules(world: World, target: string, change: PurgeChange): Promise<[RulesetName, string][]> {
   const { rulesets } = await netfilterNow(world, target)
-  const scripts = await Promise.all(
-    rulesetNames.map(async (name): Promise<[RulesetName, string][]> => {
-      const removal = change.rulesets[name]
-      if (removal === undefined) return []
-      const saved = parse(await savedText(world, target, `${name}.rules`), `${target}: the backup ${name}.rules`)
-      const script = returnScript(saved, parse(rulesets[name] ?? '', `${target}: ${name}`), removal)
-      return script === '' ? [] : [[name, script]]
-    }),
-  )
-  return scripts.flat()
+  const scripts: [RulesetName, string][] = []
+  for (const name of rulesetNames) {
+    const removal = change.rulesets[name]
+    if (removal === undefined) continue
+    const saved = parse(await savedText(world, target, `${name}.rules`), `${target}: the backup ${name}.rules`)
+    const script = returnScript(saved, parse(rulesets[name] ?? '', `${target}: ${name}`), removal)
+    if (script !== '') scripts.push([name, script])
+  }
+  return scripts
 }
 
 async function restore(world: World, target: string, change: PurgeChange): Promise<void> {

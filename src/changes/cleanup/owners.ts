@@ -35,7 +35,8 @@ export interface Owner {
   dependsOnPods?: true
 }
 
-const anyNetwork = [flannelNetwork, ...ciliumNetworks]
+/** Names of CNI networks that use portmap: flannel's, and those in Cilium's configurations. */
+export const anyNetwork = [flannelNetwork, ...ciliumNetworks]
 const noSet = (): boolean => false
 
 export const owners: Readonly<Record<OwnerName, Owner>> = {

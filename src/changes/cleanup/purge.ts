@@ -89,14 +89,6 @@ export async function changeSets(node: Node, lines: string): Promise<void> {
   await mustWrite(node, scriptWithInput('ipset-restore', restoreSetsScript, [], lines), 60_000)
 }
 
-async function removeRules(world: World, target: string, rulesets: Owned['rulesets']): Promise<void> {
-  const node = world.nodes.get(target)
-  for (const name of rulesetNames) {
-    const removal = rulesets[name]
-    if (removal) await changeRules(node, 'iptables-remove', name, removalScript(removal))
-  }
-}
-
 /**
  * Other programs, such as kube-proxy, may change the rules between reading and removing. The kernel then refuses the whole removal, and
  * it is tried again with the present rules. If nothing has changed, the error is thrown.
@@ -105,7 +97,10 @@ async function remove(world: World, target: string, owned: Owned, owner: Owner, 
   let wanted: Owned | null = owned
   while (wanted) {
     try {
-      await removeRules(world, target, wanted.rulesets)
+      for (const name of rulesetNames) {
+        const removal = wanted.rulesets[name]
+        if (removal) await changeRules(world.nodes.get(target), 'iptables-remove', name, removalScript(removal))
+      }
       break
     } catch (error) {
       if (!(error instanceof CommandFailedError) || task.signal.aborted) throw error

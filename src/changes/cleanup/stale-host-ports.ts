@@ -1,11 +1,7 @@
-import { flannelNetwork } from '../../cluster/flannel/names.ts'
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import { type Rule as IptablesRule, optionOf, parse } from '../../cluster/netfilter/ruleset.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { staleHostPortRules } from './owners.ts'
-
-/** Names of CNI networks that use portmap: flannel's, and those in Cilium's configurations. */
-const networks = [flannelNetwork, 'portmap', 'cilium']
+import { anyNetwork, staleHostPortRules } from './owners.ts'
 
 const portsOf = (rule: IptablesRule): number[] =>
   (optionOf(rule, '--dports') ?? optionOf(rule, '--dport'))?.split(',').map(Number).filter(Number.isInteger) ?? []
@@ -22,7 +18,9 @@ export function staleOf({ kube }: Facts, node: NodeFacts): { entries: number; po
   const rules = rulesetNames
     .flatMap((name) => {
       const text = node.netfilter.rulesets[name]
-      return text ? staleHostPortRules((id) => !sandboxes.has(id), networks)(parse(text, `${node.name}: ${name}`)) : []
+      return text
+        ? staleHostPortRules((id) => !sandboxes.has(id), anyNetwork)(parse(text, `${node.name}: ${name}`))
+        : []
     })
     .flatMap((claim) => claim.rules)
     .filter((rule) => !portsOf(rule).some((port) => unsettled.has(port)))

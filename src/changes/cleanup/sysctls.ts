@@ -6,7 +6,7 @@ import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { rollbackOnly } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
-import { all, minutes } from '../../model/steps/step.ts'
+import { minutes, onEveryNode } from '../../model/steps/step.ts'
 import type { World } from '../../model/steps/world.ts'
 
 /*
@@ -57,8 +57,7 @@ export const sysctlsRollback = (before: Values, after: Values) =>
       how: 'restore the sysctls that Cilium changed because of its new Helm values',
       run: (world, target, saved) => restoreSysctls(world, target, saved),
     }),
-    targets: all,
-    order: 'parallel',
+    ...onEveryNode,
     timeoutMs: minutes(1),
     when: () => newlySet(before, after).length > 0,
   })

@@ -2,7 +2,7 @@ import type { Finding } from '../../engine/model.ts'
 import { hasLifeboat } from '../../inventory/roles.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about } from '../../model/steps/finding.ts'
+import { about, orFine } from '../../model/steps/finding.ts'
 import { guardMs } from './network-guards.ts'
 
 export const nodesCheck = about('nodes-answer', 'every node answers')
@@ -20,7 +20,7 @@ export function silentNodes({ silent = {}, kube }: Facts): Finding[] {
       ),
   )
   return [
-    ...(nodes.length > 0 ? nodes : [nodesCheck.fine('yes')]),
+    ...orFine(nodes, nodesCheck, 'yes'),
     kube.reachable
       ? apiCheck.fine('yes')
       : apiCheck.warns(
@@ -35,7 +35,7 @@ export function nodesAnswer({ silent = {} }: Facts): Finding[] {
   const missing = Object.entries(silent).map(([name, why]) =>
     nodesCheck.on(name).blocks(`${why}. ${hint}`, "if the node still does not answer, look at the node's console"),
   )
-  return missing.length > 0 ? missing : [nodesCheck.fine('yes')]
+  return orFine(missing, nodesCheck, 'yes')
 }
 
 export const lifeboatCheck = about('lifeboat-answers', 'the server from which the run begins answers')

@@ -19,10 +19,5 @@ declare module '../../model/facts/facts.ts' {
 
 export const guardsFamily: Family<GuardsFacts> = {
   script: shellFile(import.meta.url, './read-guards.sh'),
-  parse(sections) {
-    return {
-      runs: sections.lines('guards.runs'),
-      holdsAgent: sections.get('guards.hold')?.code === 0,
-    }
-  },
+  parse: (sections) => ({ runs: sections.lines('guards.runs'), holdsAgent: sections.get('guards.hold')?.code === 0 }),
 }

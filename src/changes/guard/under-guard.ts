@@ -1,5 +1,5 @@
 import { CommandFailedError, UnknownOutcomeError, UnreachableError } from '../../access/ssh/errors.ts'
-import { FailedError, MigrateError, messageOf } from '../../base/errors.ts'
+import { FailedError, MigrateError, messageOf, nullIfFailed } from '../../base/errors.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { GuardScope, GuardState, NetworkGuards, World } from '../../model/steps/world.ts'
 import { GuardFiredError } from './network-guards.ts'
@@ -135,10 +135,7 @@ export async function armAll(
     if (release && scope.agent) await Promise.all(nodes.map((node) => world.guards.release(node)))
     return sentMs
   }
-  const newlyArmed = nodes.filter((_node, index) => {
-    const one = armed[index]
-    return one?.status === 'fulfilled' && one.value === 'armed'
-  })
+  const newlyArmed = nodes.filter((_node, at) => armed[at]?.status === 'fulfilled' && armed[at].value === 'armed')
   await Promise.allSettled(newlyArmed.map((node) => world.guards.disarm(node, task.runId)))
   throw failed.reason
 }
@@ -245,10 +242,7 @@ async function outcomeOfGuards(
   const [waiting, fired] = [new Set(nodes), new Set<string>()]
   const look = async (node: string): Promise<void> => {
     while (!task.signal.aborted && clock.nowMs() < untilMs) {
-      const state = await guards.look(node, task.runId).catch((error: unknown) => {
-        if (error instanceof MigrateError) return null
-        throw error
-      })
+      const state = await guards.look(node, task.runId).catch(nullIfFailed)
       if (state !== null && state.kind !== 'armed' && state.kind !== 'restoring') {
         await noteOutcome(state, node, task)
         waiting.delete(node)

@@ -36,9 +36,9 @@ function clientsArrive(
   one: Placed,
   announcers: readonly string[],
   mode: string,
-): Finding[] {
+): Finding | null {
   const service = facts.kube.services.find((known) => titleOf(known) === titleOf(one.service))
-  if (service === undefined) return []
+  if (service === undefined) return null
   const what = `${titleOf(service)} (${one.addresses[0]})`
   const withPod = new Set(readyPodsOf(facts, one).map(({ node }) => node))
   const withoutPod = announcers.filter((name) => !withPod.has(name))
@@ -51,27 +51,23 @@ function clientsArrive(
   const isClusterSafe = !needsClient || isDirect(service.localOnly ? presentSettings(facts).mode : mode)
   const stay = `remove l2announcements from your values${layout.from === 'MetalLB' ? '' : ' and cilium.loadBalancerPool from the inventory'}, so that ${layout.from} stays`
   if (isForwarded && !isClusterSafe)
-    return [
-      reached.harms(
-        [outsideClientsOf(service)],
-        `a policy admits the clients of ${what} by ipBlock, so they must enter at the pod's node, with externalTrafficPolicy: Local. Cilium can't make an address follow its pod, and these clients would be dropped`,
-        `${stay}. The alternatives are in docs/load-balancer.md#a-policy-that-admits-clients-by-ipblock`,
-      ),
-    ]
-  if (!service.localOnly) return []
+    return reached.harms(
+      [outsideClientsOf(service)],
+      `a policy admits the clients of ${what} by ipBlock, so they must enter at the pod's node, with externalTrafficPolicy: Local. Cilium can't make an address follow its pod, and these clients would be dropped`,
+      `${stay}. The alternatives are in docs/load-balancer.md#a-policy-that-admits-clients-by-ipblock`,
+    )
+  if (!service.localOnly) return null
   const remedy = isClusterSafe ? `set externalTrafficPolicy: Cluster on ${titleOf(service)}` : stay
   if (isForwarded)
-    return [
-      reached.blocks(
-        `${what} has externalTrafficPolicy: Local. Cilium may announce it from ${firstFew(withoutPod)}, where the Service has no ready pod, and clients would be dropped`,
-        `${remedy}, or run a pod of the Service on every node that may announce`,
-      ),
-    ]
+    return reached.blocks(
+      `${what} has externalTrafficPolicy: Local. Cilium may announce it from ${firstFew(withoutPod)}, where the Service has no ready pod, and clients would be dropped`,
+      `${remedy}, or run a pod of the Service on every node that may announce`,
+    )
   const stuck = `${what} has externalTrafficPolicy: Local. The Service's address stays on a node, and drops clients, while the pod there restarts`
   // MetalLB moves the address to another pod's node meanwhile.
   return layout.from === 'MetalLB' && announcers.length > 1
-    ? [reached.harms([`address-stays-on-node:${titleOf(service)}`], stuck, remedy)]
-    : []
+    ? reached.harms([`address-stays-on-node:${titleOf(service)}`], stuck, remedy)
+    : null
 }
 
 function outsideNetworks({ service, addresses: [address = ''] }: Placed): Finding {
@@ -90,12 +86,14 @@ function announcersFit(facts: Facts, layout: Layout, { devices, mode }: Settings
     const policies = policiesFor(one, layout.policies)
     const [address = ''] = one.addresses
     const what = `${titleOf(one.service)} (${address})`
-    const nodes = facts.kube.nodes.filter(({ labels }) => policies.some((policy) => matches(policy.nodes, labels)))
+    const nodes = facts.kube.nodes
+      .filter(({ labels }) => policies.some((policy) => matches(policy.nodes, labels)))
+      .map(({ name }) => name)
     if (policies.length === 0) return []
     if (nodes.length === 0)
       return [reached.blocks(`no node may announce ${what}`, 'correct the nodeSelectors of its L2Advertisement')]
     const interfaces = nodes
-      .flatMap(({ name }) => facts.nodes[name]?.network.links ?? [])
+      .flatMap((name) => facts.nodes[name]?.network.links ?? [])
       .filter(({ addresses }) => addresses.some((network) => isInCidr(address, network)))
       .map(({ name }) => name)
     const foreign = [...new Set(interfaces)].filter((name) => devices.length > 0 && !isNamed(name, devices))
@@ -107,15 +105,9 @@ function announcersFit(facts: Facts, layout: Layout, { devices, mode }: Settings
         ),
       ),
       // MetalLB needs the same of the router.
-      ...(interfaces.length > 0 || layout.from === 'MetalLB' ? [] : [outsideNetworks(one)]),
-      ...clientsArrive(
-        facts,
-        layout,
-        one,
-        nodes.map(({ name }) => name),
-        mode,
-      ),
-    ]
+      interfaces.length > 0 || layout.from === 'MetalLB' ? null : outsideNetworks(one),
+      clientsArrive(facts, layout, one, nodes, mode),
+    ].filter((finding) => finding !== null)
   })
   return found.length > 0 ? found : [reached.fine('no obstacle is known')]
 }
@@ -276,13 +268,12 @@ export function servicesReady(facts: Facts, inventory: Inventory): Finding[] {
   const unmarked = servicesMarked.diff(facts, CLUSTER, layout)?.markings.map(titleOf) ?? []
   return [
     ...(layout?.from === 'MetalLB' ? metalLbAddressesKept(layout).filter(({ level }) => level !== 'warns') : []),
-    ...(unmarked.length === 0
-      ? [kept.fine('each Service has the labels and annotations that Cilium needs')]
-      : [
-          kept.blocks(
-            `these Services are new, or have lost the labels and annotations that Cilium needs: ${firstFew(unmarked)}`,
-            'run migrate resume, which adds these labels and annotations',
-          ),
-        ]),
+    kept.blocksIf(
+      unmarked.length === 0
+        ? null
+        : `these Services are new, or have lost the labels and annotations that Cilium needs: ${firstFew(unmarked)}`,
+      'run migrate resume, which adds these labels and annotations',
+      'each Service has the labels and annotations that Cilium needs',
+    ),
   ]
 }

@@ -121,16 +121,8 @@ function addressMarks(service: BalancedService, sharers: readonly BalancedServic
 export function layoutOfMetalLb(facts: Facts, metalLb: MetalLb): Layout {
   const services = (facts.balancers?.services ?? []).toSorted(byTitle)
   const classless = services.filter((service) => service.class === null)
-  const selectors = new Map(
-    metalLb.pools.map((pool) => [
-      pool.name,
-      servedBy(
-        facts,
-        pool,
-        classless.filter((service) => holdsAddressOf(service, pool)),
-      ),
-    ]),
-  )
+  const holdersOf = (pool: MetalLbPool) => classless.filter((service) => holdsAddressOf(service, pool))
+  const selectors = new Map(metalLb.pools.map((pool) => [pool.name, servedBy(facts, pool, holdersOf(pool))]))
   const byLabel = new Set([...selectors].flatMap(([name, selector]) => (selector === null ? name : [])))
   const { policies, toLabel } = policiesOf(facts, metalLb, byLabel)
   const sharers = Map.groupBy(classless, ({ addresses }) => addresses[0])

@@ -2,7 +2,7 @@ import { parseAddressRange } from '../../base/address-range.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about } from '../../model/steps/finding.ts'
+import { about, orFine } from '../../model/steps/finding.ts'
 import type { MetalLb } from './facts.ts'
 import { classless, ifAny, isInPools, kept, movable, readyPodsOf, titles } from './findings.ts'
 import { type Layout, policiesFor } from './layout.ts'
@@ -18,6 +18,7 @@ export function metalLbMovable(facts: Facts, metalLb: MetalLb, layout: Layout, {
     (one) => policiesFor(one, layout.policies).length > 0 && readyPodsOf(facts, one).length > 0,
   )
   const ofClass = layout.placed.filter(({ service }) => service.class !== null && service.class === metalLb.class)
+  const longNames = layout.placed.flatMap((one) => one.marks.pool ?? []).filter((name) => name.length > 63)
   return [
     ...when(
       metalLb.hasPeers,
@@ -55,15 +56,11 @@ export function metalLbMovable(facts: Facts, metalLb: MetalLb, layout: Layout, {
         `create them again without a class, and run MetalLB without --lb-class; ${stay}`,
       ),
     ),
-    ...ifAny(
-      layout.placed.flatMap((one) =>
-        one.marks.pool !== undefined && one.marks.pool.length > 63 ? one.marks.pool : [],
+    ...ifAny(longNames, (listed) =>
+      movable.blocks(
+        `the name of the pool ${listed} does not fit into a label`,
+        'give it a name of at most 63 characters',
       ),
-      (listed) =>
-        movable.blocks(
-          `the name of the pool ${listed} does not fit into a label`,
-          'give it a name of at most 63 characters',
-        ),
     ),
   ]
 }
@@ -92,9 +89,7 @@ export function metalLbAddressesKept(layout: Layout): Finding[] {
   ]
   const pending = services.filter(({ addresses }) => addresses.length === 0)
   return [
-    ...(blockers.length > 0
-      ? blockers
-      : [kept.fine(`${services.length - pending.length} Services keep their addresses`)]),
+    ...orFine(blockers, kept, `${services.length - pending.length} Services keep their addresses`),
     ...ifAny(titles(pending), (listed) =>
       kept.notes(
         `these Services have no address, and Cilium may give them any free one: ${listed}`,

@@ -10,6 +10,7 @@ import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf, readAgain } from '../../model/steps/finding.ts'
 import { layoutOfPool, rangesOf } from './layout.ts'
+import { addressesOfNodes } from './pool-checks.ts'
 
 export const poolAnswersSchema = z.object({
   pool: z.string(),
@@ -43,9 +44,7 @@ function addressesToAsk(facts: Facts, pool: string): string[] {
   )
   const ours = new Set([
     ...facts.kube.services.flatMap(({ addresses = [] }) => addresses),
-    ...Object.values(facts.nodes)
-      .flatMap(networksOf)
-      .map((one) => one.split('/')[0]),
+    ...addressesOfNodes(facts).map((one) => one.split('/')[0]),
   ])
   // The owner of a Service chooses the address that it asks for, so only those of the pool count.
   const isOfPool = (address: string) => isInRanges(address, rangesOf([pool], true))

@@ -6,7 +6,7 @@ import { classless, ifAny, isInPools, kept, movable, titles } from './findings.t
 import type { Layout } from './layout.ts'
 import { marks, titleOf } from './names.ts'
 
-const addressesOfNodes = ({ nodes }: Facts): string[] =>
+export const addressesOfNodes = ({ nodes }: Facts): string[] =>
   Object.values(nodes).flatMap(({ network }) => network.links.flatMap(({ addresses }) => addresses))
 
 /** The old and new address of each Service, and what stands in the way. */

@@ -52,14 +52,10 @@ const advertisementSchema = z.object({
 
 const announcedSchema = z.object({ status: z.object({ serviceNamespace: text, serviceName: text }).nullish() })
 
-function parsed<Schema extends z.ZodType>(
-  schema: Schema,
-  { kind, metadata }: KubeObject,
-  value: unknown,
-): z.infer<Schema> {
+function parsed<Value>(schema: z.ZodType<Value>, object: KubeObject, value: unknown = object): Value {
   const result = schema.safeParse(value)
   if (result.success) return result.data
-  throw new FailedError(`${kind} ${metadata.name} has an unknown format`)
+  throw new FailedError(`${object.kind} ${object.metadata.name} has an unknown format`)
 }
 
 /** A kind that the cluster does not have is empty. */
@@ -67,7 +63,7 @@ const listed = (api: KubeApi, kind: KindRef, namespace?: string) => listOf(api, 
 
 export async function readServices(api: KubeApi): Promise<BalancedService[]> {
   return (await api.list(kinds.service)).flatMap((object) => {
-    const { spec, status } = parsed(serviceSchema, object, object)
+    const { spec, status } = parsed(serviceSchema, object)
     if (spec.type !== 'LoadBalancer') return []
     const { namespace = '', name, labels = {}, annotations = {}, finalizers = [] } = object.metadata
     const asked = (key: string) => annotations[`metallb.io/${key}`] ?? annotations[`metallb.universe.tf/${key}`]
@@ -91,7 +87,7 @@ export async function readServices(api: KubeApi): Promise<BalancedService[]> {
 /** The Services that MetalLB's speakers announce now, as `namespace/name`. */
 export async function readAnnounced(api: KubeApi): Promise<string[]> {
   const titles = (await listed(api, kinds.announced)).map((object) => {
-    const { status } = parsed(announcedSchema, object, object)
+    const { status } = parsed(announcedSchema, object)
     // A speaker creates the object first, and fills it in a moment later.
     return titleOf({ namespace: status?.serviceNamespace ?? '', name: status?.serviceName ?? object.metadata.name })
   })
@@ -100,17 +96,17 @@ export async function readAnnounced(api: KubeApi): Promise<string[]> {
 
 /** The container of one of MetalLB's programs. Names and labels differ between its manifests and charts. */
 function containerOf(object: KubeObject, program: 'speaker' | 'controller') {
-  const containers = parsed(workloadSchema, object, object).spec?.template?.spec.containers ?? []
+  const containers = parsed(workloadSchema, object).spec?.template?.spec.containers ?? []
   return containers.find(({ image }) => new RegExp(`metallb[-/]${program}([:@]|$)`).test(image ?? ''))
 }
 
 function poolOf(object: KubeObject): MetalLbPool {
-  const { serviceAllocation, ...spec } = parsed(poolSchema, object, object).spec
+  const { serviceAllocation, ...spec } = parsed(poolSchema, object).spec
   return { name: object.metadata.name, labels: object.metadata.labels ?? {}, ...spec, ...serviceAllocation }
 }
 
 function advertisementOf(object: KubeObject): Advertisement {
-  const { spec } = parsed(advertisementSchema, object, object)
+  const { spec } = parsed(advertisementSchema, object)
   return {
     name: object.metadata.name,
     isOff: isOff(object),
@@ -128,7 +124,7 @@ async function readSpeakers(api: KubeApi): Promise<KubeObject[]> {
   if (named.length === 0) return []
   const namespaces = (await api.list(kinds.clusterRoleBinding))
     .filter(({ metadata }) => /metallb|speaker/.test(metadata.name))
-    .flatMap((binding) => parsed(bindingSchema, binding, binding).subjects.map(({ namespace }) => namespace))
+    .flatMap((binding) => parsed(bindingSchema, binding).subjects.map(({ namespace }) => namespace))
   return named.filter(({ metadata }) => namespaces.includes(metadata.namespace))
 }
 

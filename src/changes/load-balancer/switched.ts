@@ -1,19 +1,13 @@
 /** Objects that are switched off by one field, and remember its former value themselves. */
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
-import type { KindRef, KubeApi, KubeObject } from '../../access/kube/api.ts'
+import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { FailedError } from '../../base/errors.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { HopelessError, waitFor } from '../../model/steps/wait-for.ts'
 import type { World } from '../../model/steps/world.ts'
 import { formerAnnotation, kinds, type Named, noNode, titleOf } from './names.ts'
-
-interface Switch {
-  kind: KindRef
-  path: string
-  off: unknown
-}
 
 export const switches = {
   Deployment: { kind: kinds.deployment, path: 'spec.replicas', off: 0 },
@@ -23,7 +17,7 @@ export const switches = {
     path: 'spec.nodeSelectors',
     off: [{ matchLabels: { [noNode]: 'true' } }],
   },
-} as const satisfies Record<string, Switch>
+} as const
 
 export interface Switched extends Named {
   kind: keyof typeof switches

@@ -19,9 +19,7 @@ interface AgentsWanted {
   outdated: readonly string[]
 }
 
-interface RestartChange {
-  mode: RoutingMode
-  tunnelPort: number
+interface RestartChange extends Omit<AgentsWanted, 'outdated'> {
   /** Names of the pods to delete. */
   agents: string[]
 }

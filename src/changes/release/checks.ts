@@ -26,18 +26,11 @@ const sameInstaller = about('cilium-installer', 'cilium.install in the inventory
 
 /** Whether the inventory's installer works, and is the one that installed Cilium: two installers would fight. */
 export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
-  const installedBy = facts.kube.cilium.chart?.by
-  return [
-    ...(installedBy !== undefined && installedBy !== install
-      ? [
-          sameInstaller.blocks(
-            `Cilium was installed by ${installedBy}, but cilium.install in the inventory is ${install}`,
-            `set cilium.install to ${installedBy}`,
-          ),
-        ]
-      : []),
-    install === 'helm' ? helmRuns(facts) : helmControllerRuns(facts),
-  ]
+  const installedBy = facts.kube.cilium.chart?.by ?? install
+  const runs = install === 'helm' ? helmRuns(facts) : helmControllerRuns(facts)
+  if (installedBy === install) return [runs]
+  const detail = `Cilium was installed by ${installedBy}, but cilium.install in the inventory is ${install}`
+  return [sameInstaller.blocks(detail, `set cilium.install to ${installedBy}`), runs]
 }
 
 /** Whether K3s' Job would install the move's chart, with the move's values. */

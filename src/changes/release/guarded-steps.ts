@@ -1,7 +1,6 @@
 import { admittedNodes } from '../../cluster/cilium/health.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { ChangeBody } from '../../model/steps/step.ts'
-import { ciliumTables } from '../cleanup/cilium.ts'
 import { type AgentInUndo, guarded } from '../guard/guarded.ts'
 import { isUninstalledByUndo } from './installed.ts'
 
@@ -26,11 +25,4 @@ export const guardedInstall = <Step extends ChangeBody>(step: Step): Step =>
   guardedAgents(step, undefined, (facts) => {
     const admitted = admittedNodes(facts)
     return admitted.length > 0 ? admitted : Object.keys(facts.nodes)
-  })
-
-/** For steps that remove what Cilium left: rules and interfaces. */
-export const guardedLeftovers = <Step extends ChangeBody>(step: Step): Step =>
-  guarded(step, {
-    scope: (change) => ({ agent: false, tables: ciliumTables(change) }),
-    does: "checks whether it is cut off. If it is cut off, a timer on the node restores the iptables tables that the step changed, their ipsets, and the node's interfaces, addresses and routes",
   })

@@ -109,23 +109,22 @@ export async function settlePolicyMaps(world: World, task: TaskContext, among?: 
 
 /** Whether the kernel enforces what Cilium's agents say, as far as rules for every port go. */
 export function policyMapsFinding(facts: Facts): Finding {
-  const here = policyMaps
-  if (!facts.kube.reachable) return here.unknown(noApi, 'when the API answers, run the command again')
+  if (!facts.kube.reachable) return policyMaps.unknown(noApi, 'when the API answers, run the command again')
   const all = facts.kube.cilium.agents.map(({ node }) => node)
-  if (all.length === 0) return here.fine('Cilium does not run')
+  if (all.length === 0) return policyMaps.fine('Cilium does not run')
   const [nodes, joined] = [all.filter((node) => node in facts.nodes), all.filter((node) => !(node in facts.nodes))]
   const problem = problemOf(facts, nodes)
   // A run can't read a node that has joined without flannel, and must be able to end.
   if (problem === null && joined.length > 0)
-    return here.unsure(
+    return policyMaps.unsure(
       `the policies on ${firstFew(joined)} were not compared`,
       'add every node to the inventory, and then run migrate verify',
     )
   if (problem === null)
-    return here.fine(`compared on ${nodes.length} nodes, except for rules that apply to single ports`)
+    return policyMaps.fine(`compared on ${nodes.length} nodes, except for rules that apply to single ports`)
   return silentAgents(facts, nodes).length > 0
-    ? here.unknown(problem.text, 'when all agents are ready, run migrate verify again')
-    : here.blocks(problem.text, 'Cilium repairs its policy maps within 15 minutes. Then run migrate verify again')
+    ? policyMaps.unknown(problem.text, 'when all agents are ready, run migrate verify again')
+    : policyMaps.blocks(problem.text, 'Cilium repairs its policy maps within 15 minutes. Then run migrate verify again')
 }
 
 /**

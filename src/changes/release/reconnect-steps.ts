@@ -1,11 +1,11 @@
 import { agentsProblem } from '../../cluster/cilium/health.ts'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
-import { bind, CLUSTER, type Operation, type TaskContext } from '../../engine/model.ts'
+import { bind, type Operation, type TaskContext } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { rollbackOnly, type StepTable } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
-import { minutes } from '../../model/steps/step.ts'
+import { minutes, onCluster } from '../../model/steps/step.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
 import { readKube, type World } from '../../model/steps/world.ts'
 import { undoUnderGuard } from '../guard/under-guard.ts'
@@ -65,8 +65,7 @@ const agentsReconnected: Operation<Facts, World, undefined, { agents: Agents }> 
 
 const step = {
   why: "Cilium's agents may not notice for two minutes that the API is back. Services and DNS would point to old addresses.",
-  targets: () => [CLUSTER],
-  order: 'serial',
+  ...onCluster,
   timeoutMs: minutes(10),
   when: flannelRuns,
 } as const
@@ -107,7 +106,6 @@ export const reconnectSteps = {
   'cilium-reconnected': guardedAgents(
     {
       ...step,
-      kind: 'change',
       title: "Restart Cilium's agents, with the same settings",
       operation: bind(agentsReconnected, () => undefined),
       risk: 'none for running pods; a Cilium agent that crashes could cut its node off the network',

@@ -38,11 +38,6 @@ export const values = z
   )
 type Values = z.output<typeof values>
 
-interface ReleaseChange {
-  before: string
-  after: string
-}
-
 /** Agents do not have this flag: they take it from the servers. */
 const runsWithoutKubeProxy = (facts: Facts): boolean =>
   Object.values(facts.nodes).some(({ k3s }) => k3s.flags['disable-kube-proxy']?.value === 'true')
@@ -76,7 +71,7 @@ export const releaseOf = ({ inventory: { cilium }, facts }: PlanningContext): Re
   version: chartVersionOf(facts) ?? cilium.version,
 })
 
-export function releaseChange(context: PlanningContext, wanted: Values): ReleaseChange {
+export function releaseChange(context: PlanningContext, wanted: Values): { before: string; after: string } {
   const before = context.facts.kube.cilium.chart?.values ?? ''
   const after = changed(before, context, wanted)
   // A run that was given up has left its mark.

@@ -3,6 +3,7 @@ import { z } from 'zod'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
+import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -35,14 +36,12 @@ export async function askRepository(
 ): Promise<Repository | undefined> {
   const url = repositoryOf(facts, cilium)
   if (url === undefined) return undefined
-  const servers = Object.values(facts.nodes)
-    .filter(({ unit }) => unit.role === 'server')
-    .map(async ({ name, unit }) => {
-      const asking = script('ask-repository', askScript, [url, String(unit.mainPid)])
-      const outcome = await nodes.get(name).run({ ...asking, mode: 'read', timeoutMs: 30_000 })
-      const isCode = outcome.kind === 'exited' && /^\d{1,3}\n$/.test(outcome.stdout)
-      return { name, curlExitCode: isCode ? Number(outcome.stdout) : null }
-    })
+  const servers = serversOf(facts).map(async ({ name, unit }) => {
+    const asking = script('ask-repository', askScript, [url, String(unit.mainPid)])
+    const outcome = await nodes.get(name).run({ ...asking, mode: 'read', timeoutMs: 30_000 })
+    const isCode = outcome.kind === 'exited' && /^\d{1,3}\n$/.test(outcome.stdout)
+    return { name, curlExitCode: isCode ? Number(outcome.stdout) : null }
+  })
   return { url, servers: await Promise.all(servers) }
 }
 

@@ -124,11 +124,7 @@ export const ciliumValuesSet: Operation<Facts, World, ValuesWanted, ValuesChange
       { subject: 'values of the chart kube-system/cilium', before, after: after.values },
       {
         subject: 'ConfigMap kube-system/cilium-config',
-        before:
-          config &&
-          linesOf(
-            Object.fromEntries(Object.keys(routingConfig(after.values)).map((key) => [key, config[key] ?? null])),
-          ),
+        before: config && linesOf(routingConfig(after.values), config),
         after: linesOf(routingConfig(after.values)),
       },
     ],
@@ -148,9 +144,10 @@ export const ciliumValuesSet: Operation<Facts, World, ValuesWanted, ValuesChange
   },
 }
 
-const linesOf = (config: Readonly<Record<string, string | null>>): string =>
-  Object.entries(config)
-    .map(([key, value]) => (value === null ? '' : `${key}: ${value}\n`))
+/** The keys of `wanted`, with the values that they have in `config`. */
+const linesOf = (wanted: Readonly<Record<string, string | null>>, config = wanted): string =>
+  Object.keys(wanted)
+    .map((key) => (config[key] == null ? '' : `${key}: ${config[key]}\n`))
     .join('')
 
 /** The effects of a step that gives the installed release other values. */

@@ -61,24 +61,17 @@ function findingsOf({ inventory }: PlanningContext, recorded: Flows, losses: rea
   const sure = counted(recorded.flows.filter(({ answered }) => answered))
   const given = [...new Set(losses.map(({ flow }) => flowName(flow)))].filter((name) => isAccepted(name, accepted))
   const summary = `${sure} recorded flows got an answer in ${duration(recorded.untilMs - recorded.fromMs)}; flows whose loss you accepted: ${given.length}`
+  const more = `${found.length - mostFindings} more recorded flows would stop`
   return [
     ...found.slice(0, mostFindings),
-    ...(found.length > mostFindings
-      ? [
-          check.warns(
-            `${found.length - mostFindings} more recorded flows would stop`,
-            'repair or accept the listed flows first, and plan again to see the others',
-          ),
-        ]
-      : []),
-    ...(given.length === 0
-      ? []
-      : [withAccepted(check.harms(given, `these recorded flows would stop: ${firstFew(given)}`, ''), accepted)]),
-    ...(recorded.leftOut.length === 0
-      ? []
-      : [check.unsure(`the recording may lack some flows: ${firstFew(recorded.leftOut)}`, 'see docs/flows.md#limits')]),
-    ...(found.length === 0 && recorded.leftOut.length === 0 ? [check.fine(summary)] : []),
-  ]
+    found.length > mostFindings &&
+      check.warns(more, 'repair or accept the listed flows first, and plan again to see the others'),
+    given.length > 0 &&
+      withAccepted(check.harms(given, `these recorded flows would stop: ${firstFew(given)}`, ''), accepted),
+    recorded.leftOut.length > 0
+      ? check.unsure(`the recording may lack some flows: ${firstFew(recorded.leftOut)}`, 'see docs/flows.md#limits')
+      : found.length === 0 && check.fine(summary),
+  ].filter((one) => one !== false)
 }
 
 export const recordedFlowsKept: Rule = {

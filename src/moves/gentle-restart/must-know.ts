@@ -1,6 +1,7 @@
 /** Which nodes must know a new pod before it starts. Pure. */
 
 import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
+import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { selects } from '../../cluster/policies/cilium-rules.ts'
 import { type Direction, evaluatorOf, matches, type Policy, rulesOf } from '../../cluster/policies/verdict.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
@@ -37,13 +38,12 @@ export function nodesThatMustKnow(kube: Kube): (pod: HeldPod) => Set<string> {
   const always = new Set<string>()
   const under = { Ingress: new Map<Policy, Set<string>>(), Egress: new Map<Policy, Set<string>>() }
   for (const pod of kube.pods) {
-    if (pod.node === null || pod.phase === 'Succeeded' || pod.phase === 'Failed') continue
+    if (pod.node === null || hasEnded(pod)) continue
     for (const direction of directions) {
       // The peers of Cilium's own policies are not read.
       if (rules?.some((rule) => selects(kube, rule, { kind: 'pod', pod }, direction)) ?? policies.length > 0)
         always.add(pod.node)
-      for (const policy of selecting(pod, direction))
-        under[direction].set(policy, (under[direction].get(policy) ?? new Set<string>()).add(pod.node))
+      for (const policy of selecting(pod, direction)) under[direction].getOrInsert(policy, new Set()).add(pod.node)
     }
   }
   return (pod) => {

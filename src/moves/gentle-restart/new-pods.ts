@@ -108,12 +108,10 @@ export function holdingNewPods<Step extends ChangeBody>(step: Step, restarts: 'K
     isLast = false,
   ) {
     const up = world.nodes.names.filter((node) => !task.down?.includes(node))
-    const sighting = sightings.get(world) ?? nodesWithKeeper(world, up, task)
-    sightings.set(world, sighting)
+    const sighting = sightings.getOrInsertComputed(world, () => nodesWithKeeper(world, up, task))
     const nodes = (await sighting).filter((node) => up.includes(node))
     const { kube } = await world.look([], [])
-    const all = shared.get(world) ?? { hold: new Hold(world, kube), notedMs: 0 }
-    shared.set(world, all)
+    const all = shared.getOrInsertComputed(world, () => ({ hold: new Hold(world, kube), notedMs: 0 }))
     const endsHold = isLast && restarts === 'agents'
     if (restarts === 'agents') all.hold.resumeRollouts()
     try {

@@ -70,14 +70,13 @@ function ofIdentityMark({ kube, flows }: Facts): Finding[] {
     ({ client, server, via, answered }) =>
       answered && client.kind === 'workload' && via === 'node' && servers.has(server.name),
   )
-  return concerned.length === 0
-    ? []
-    : [
-        check.warns(
-          `${ownNodePorts} only after the commit, not in the trial: ${pairsOf(concerned)}`,
-          "to test a flow to a pod's own node in the trial, let the client use the Service's name",
-        ),
-      ]
+  if (concerned.length === 0) return []
+  return [
+    check.warns(
+      `${ownNodePorts} only after the commit, not in the trial: ${pairsOf(concerned)}`,
+      "to test a flow to a pod's own node in the trial, let the client use the Service's name",
+    ),
+  ]
 }
 
 /** Until the commit, its answer takes the route to its subnet, whose MTU needs fragments. */

@@ -4,6 +4,7 @@ import { bandwidthLimit } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import { asBeforeMove } from '../../cluster/cilium/before-move.ts'
 import { limitsIngressBandwidth } from '../../cluster/cilium/release-table.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb, isVpnClient } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
@@ -28,8 +29,7 @@ export const needsBeyondLimit = ({ ownNetwork }: Pod): string | undefined =>
     .filter((need) => need !== bandwidthLimit)
     .join(' and ') || undefined
 
-const named = (pods: readonly { namespace: string; name: string }[]): string =>
-  firstFew(pods.map(({ namespace, name }) => `${namespace}/${name}`))
+const named = (pods: readonly Pod[]): string => firstFew(pods.map(namespacedName))
 
 /** A move in place can't begin with every value. */
 const whereToWrite = ({ cilium }: Inventory): string =>

@@ -55,13 +55,9 @@ export function whyTooSlow(paces: readonly NodePace[]): string | null {
   const mostCommandMs = answerMs.most / 2
   const reasons = paces.flatMap((pace) => {
     if (pace.commandMs > mostCommandMs)
-      return [
-        `${pace.node} takes ${duration(pace.commandMs)} to answer a command, and the limit is ${duration(mostCommandMs)}`,
-      ]
+      return `${pace.node} takes ${duration(pace.commandMs)} to answer a command, and the limit is ${duration(mostCommandMs)}`
     return leadOf(pace) > longestLeadMs.cilium
-      ? [
-          `${pace.node} needs ${duration(leadOf(pace))} to prepare the switch, and the limit is ${duration(longestLeadMs.cilium)}`,
-        ]
+      ? `${pace.node} needs ${duration(leadOf(pace))} to prepare the switch, and the limit is ${duration(longestLeadMs.cilium)}`
       : []
   })
   return reasons.length === 0 ? null : firstFew(reasons)

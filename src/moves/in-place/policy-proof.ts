@@ -67,16 +67,15 @@ function differences(evaluator: Evaluator, own: Known, direction: Direction, pee
 }
 
 export function policyMapsAgree(facts: Facts): Finding {
-  const here = handoverPolicyMaps
   const unread = Object.values(facts.nodes).filter(({ endpoints }) => endpoints == null)
   if (unread.length > 0)
-    return here.unknown(
+    return handoverPolicyMaps.unknown(
       `Cilium's agent on ${firstFew(unread.map(({ name }) => name))} does not list its endpoints`,
       "read the agent's log: kubectl -n kube-system logs -l k8s-app=cilium",
     )
   const known = knownPods(facts)
   if (known.length === 0)
-    return here.unknown(
+    return handoverPolicyMaps.unknown(
       "migrate could not match any endpoint of Cilium's agents to a pod, so it compared no policy map",
       "all pods still use flannel. If pods are running, this release of Cilium lists them in a format that migrate can't read: run migrate rollback, and set another cilium.version",
     )
@@ -94,10 +93,10 @@ export function policyMapsAgree(facts: Facts): Finding {
   )
   const wrong = compared.filter((one) => one !== null)
   return wrong.length === 0
-    ? here.fine(
+    ? handoverPolicyMaps.fine(
         `${known.length} pods; ${compared.length} combinations of pod, peer and port${kube.cilium.rules ? "; those that a policy of Cilium's own kinds decides were left out" : ''}`,
       )
-    : here.blocks(
+    : handoverPolicyMaps.blocks(
         `${wrong.length} of ${compared.length} combinations of pod, peer and port differ from the NetworkPolicies: ${firstFew(wrong)}`,
         'all pods still use flannel. To see what each policy allows, run migrate policies. To remove Cilium, run migrate rollback',
       )

@@ -93,12 +93,10 @@ export function tunnelsPassLargePackets(facts: Facts, tunnelPort: number): Findi
 }
 
 export function allOnCilium(facts: Facts): Finding {
-  const here = handoverSwitched
   const left = notSwitched(facts)
-  return left.length === 0
-    ? here.fine(`${Object.keys(facts.nodes).length} nodes`)
-    : here.blocks(
-        `the pods of ${firstFew(left)} use flannel`,
-        'switch to Cilium again: migrate rollback --to before-switch, then migrate resume',
-      )
+  return handoverSwitched.blocksIf(
+    left.length === 0 ? null : `the pods of ${firstFew(left)} use flannel`,
+    'switch to Cilium again: migrate rollback --to before-switch, then migrate resume',
+    `${Object.keys(facts.nodes).length} nodes`,
+  )
 }

@@ -69,69 +69,57 @@ function tableFits(node: NodeFacts): Finding {
   return problem === undefined ? here.warns(detail, fix) : here.harms(['connections-reset'], detail, fix)
 }
 
-function filterFirst(node: NodeFacts): Finding[] {
+function filterFirst(node: NodeFacts): Finding | null {
   const here = handoverFilter.on(node.name)
   const [result] = results(node, 'filters')
-  if (result === 'first') return [here.fine('on the interface of every pod')]
+  if (result === 'first') return here.fine('on the interface of every pod')
   if (result === 'behind')
-    return [
-      here.blocks(
-        'Cilium already handles the packets of a pod, although the nodes have not switched',
-        'migrate rollback',
-      ),
-    ]
+    return here.blocks(
+      'Cilium already handles the packets of a pod, although the nodes have not switched',
+      'migrate rollback',
+    )
   const hasPods = node.handover && podLinks(node.handover).some((link) => link.startsWith('lxc'))
-  return hasPods ? [here.unknown("tc lists Cilium's program on no pod's interface", otherRelease)] : []
+  return hasPods ? here.unknown("tc lists Cilium's program on no pod's interface", otherRelease) : null
 }
 
-function nodeKnown(node: NodeFacts): Finding[] {
+function nodeKnown(node: NodeFacts): Finding | null {
   const here = handoverMark.on(node.name)
   const [result] = results(node, 'from-node')
-  if (result === undefined) return []
-  return [
-    result === 'passed'
-      ? here.fine('a dry run let a probe through to a pod that a policy protects')
-      : here.blocks("in a dry run, a pod's policy dropped a packet from the pod's own node", otherRelease),
-  ]
+  if (result === undefined) return null
+  return result === 'passed'
+    ? here.fine('a dry run let a probe through to a pod that a policy protects')
+    : here.blocks("in a dry run, a pod's policy dropped a packet from the pod's own node", otherRelease)
 }
 
 /** One node is enough, because all run the same programs. */
-function policiesHold(nodes: readonly NodeFacts[], { kube }: Facts): Finding[] {
+function policiesHold(nodes: readonly NodeFacts[], { kube }: Facts): Finding | null {
   const here = handoverDryRun
   const dropping = nodes.filter((node) => results(node, 'forbidden').includes('dropped'))
   const open = nodes.find((node) => results(node, 'forbidden').includes('passed'))
   const probesFollow =
     'nothing to do: the switch to Cilium tests forbidden connections, and returns to flannel if one succeeds'
   if (open)
-    return [
-      here
-        .on(open.name)
-        .harms(['policy-not-enforced'], 'in a dry run, a packet passed that NetworkPolicies forbid', otherRelease),
-    ]
-  if (kube.policies.length === 0) return []
+    return here
+      .on(open.name)
+      .harms(['policy-not-enforced'], 'in a dry run, a packet passed that NetworkPolicies forbid', otherRelease)
+  if (kube.policies.length === 0) return null
   const tried = dropping.filter((node) => results(node, 'to-itself').includes('passed'))
   if (tried.some((node) => results(node, 'after-itself').includes('passed')))
-    return [
-      here.harms(
-        [policySkippedOnce],
-        `In a dry run, a forbidden packet passed. ${faultAfterItself.what}`,
-        faultAfterItself.fix,
-      ),
-    ]
+    return here.harms(
+      [policySkippedOnce],
+      `In a dry run, a forbidden packet passed. ${faultAfterItself.what}`,
+      faultAfterItself.fix,
+    )
   if (tried.length > 0)
-    return [
-      here.fine(
-        'policies dropped the forbidden packets in a dry run, also after a pod had connected to itself through a Service',
-      ),
-    ]
-  return [
-    here.unsure(
-      dropping.length > 0
-        ? 'policies dropped the forbidden packets in a dry run. The case of a pod that has connected to itself was not tested: that needs a pod that a policy protects, and that is the only pod of a Service'
-        : 'not tested: the test needs two pods on one node whose connection a policy forbids, and eBPF programs that support a dry run',
-      probesFollow,
-    ),
-  ]
+    return here.fine(
+      'policies dropped the forbidden packets in a dry run, also after a pod had connected to itself through a Service',
+    )
+  return here.unsure(
+    dropping.length > 0
+      ? 'policies dropped the forbidden packets in a dry run. The case of a pod that has connected to itself was not tested: that needs a pod that a policy protects, and that is the only pod of a Service'
+      : 'not tested: the test needs two pods on one node whose connection a policy forbids, and eBPF programs that support a dry run',
+    probesFollow,
+  )
 }
 
 export function releaseSupportsSwitch(facts: Facts): Finding[] {
@@ -142,8 +130,6 @@ export function releaseSupportsSwitch(facts: Facts): Finding[] {
         "an earlier release of migrate planned this run, without the step that tests Cilium's release",
       ),
     ]
-  return [
-    ...nodes.flatMap((node) => [...filterFirst(node), tableFits(node), ...nodeKnown(node)]),
-    ...policiesHold(nodes, facts),
-  ]
+  const ofNodes = nodes.flatMap((node) => [filterFirst(node), tableFits(node), nodeKnown(node)])
+  return [...ofNodes, policiesHold(nodes, facts)].filter((one) => one !== null)
 }

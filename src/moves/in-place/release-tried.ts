@@ -49,9 +49,7 @@ export const releaseTried: Operation<Facts, World, undefined, Record<never, neve
     if (failed.length > 0)
       throw new FailedError(
         ['this release of Cilium does not support a move without pod restarts', ...linesOf(failed)].join('\n'),
-        {
-          host: target,
-        },
+        { host: target },
       )
   },
   undo: { notNeeded: "the test's result is deleted with the other files of the service cni-migrate-handover" },

@@ -39,7 +39,7 @@ import {
   withOptions,
   withTraits,
 } from '../../model/steps/declare.ts'
-import { all, type ChangeBody, minutes, onCluster, onEveryNode } from '../../model/steps/step.ts'
+import { type ChangeBody, minutes, onCluster, onEveryNode } from '../../model/steps/step.ts'
 import type { Trace } from '../../model/steps/traits.ts'
 import { holdingNewPods } from '../gentle-restart/new-pods.ts'
 import { ciliumNodeConfig } from '../pod-restart/node-config.ts'
@@ -120,8 +120,7 @@ export const installSteps = {
     operation: ciliumRollback,
     remains: hasCiliumPods,
     undoWhileDown: 'goes-on',
-    targets: all,
-    order: 'parallel',
+    ...onEveryNode,
     timeoutMs: minutes(2),
     when: flannelRuns,
   }),
@@ -276,16 +275,15 @@ export const installSteps = {
   },
 
   /** The proof that the move is complete. */
-  'pods-carried': ({
-    inventory: {
-      cilium: { move, tunnelPort },
-    },
-  }) => ({
+  'pods-carried': ({ inventory: { cilium } }) => ({
     kind: 'gate',
     title: 'Every pod is on Cilium, every tunnel is up, the cluster is healthy',
     why: "The run checks each pod's sandbox, address and Cilium endpoint.",
     reads: ['kube', 'sandboxes', 'network', 'etcd', 'handover'],
-    check: (facts) => [...whilePodsChange(facts, podsOnCilium(facts, move, tunnelPort)), ...clusterHealthy(facts)],
+    check: (facts) => [
+      ...whilePodsChange(facts, podsOnCilium(facts, cilium.move, cilium.tunnelPort)),
+      ...clusterHealthy(facts),
+    ],
     timeoutMs: minutes(5),
   }),
 } satisfies StepTable

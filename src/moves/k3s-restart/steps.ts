@@ -8,10 +8,10 @@ import { flannelOff, flannelOn } from '../../cluster/flannel/flags.ts'
 import { clusterHealthy, controlPlaneHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { flagsInForce } from '../../cluster/k3s/flag-checks.ts'
 import { k3sFlags } from '../../cluster/k3s/flags.ts'
-import { bind, CLUSTER } from '../../engine/model.ts'
+import { bind } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
-import { minutes, onNodes } from '../../model/steps/step.ts'
+import { minutes, onCluster, onNodes } from '../../model/steps/step.ts'
 import { clusterReadyOnRollback, k3sStarted, k3sStopped } from './stop-start-restart.ts'
 
 /** From the inventory, which pre-flight compares with the cluster: a node that is unreachable keeps its steps. */
@@ -45,8 +45,7 @@ export const k3sSteps = {
       title: 'wait until the cluster is healthy',
       why: 'Pods can move back only when the control plane answers.',
       operation: clusterReadyOnRollback,
-      targets: () => [CLUSTER],
-      order: 'serial',
+      ...onCluster,
       timeoutMs: minutes(10),
       when,
     }),

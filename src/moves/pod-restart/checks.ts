@@ -19,13 +19,12 @@ export function podsOnFlannel(facts: Facts): Finding[] {
     const pods = podsOnFlannelCheck.on(name)
     const leftovers = ciliumGone.on(name)
     const isUp = network.links.some((link) => link.name === own && link.up)
-    const problem = podsOnFlannelProblem(facts, name, [])
     const left = ciliumAbsent.diff(facts, name, undefined)
     return [
       isUp
         ? tunnel.fine(own)
         : tunnel.blocks(`${own} does not exist or is DOWN`, "read K3s' log on the node: journalctl -u 'k3s*'"),
-      problem === null ? pods.fine('yes') : pods.blocks(problem, seeEvents),
+      pods.blocksIf(podsOnFlannelProblem(facts, name, []), seeEvents),
       left === null
         ? leftovers.fine('no interfaces, rules or files')
         : leftovers.blocks(`still to do: ${ciliumAbsent.render(left).summary}`, 'to see what is left: migrate plan'),

@@ -43,13 +43,8 @@ export async function withHostPortsUpdated(
       const now = (await world.look(isLast ? ['netfilter', 'sandboxes'] : ['netfilter'], [target])).nodes[target]
       const left = (now ? hostPortsOf(now) : []).filter(({ sandbox }) => old.has(sandbox))
       if (now === undefined || left.length === 0) return
-      const hasStopped = ({ sandbox }: HostPort) => now.sandboxes?.every(({ id, ready }) => id !== sandbox || !ready)
-      await remove(
-        world,
-        now,
-        left.filter((rule) => rule.isInTheWay || (isLast && hasStopped(rule))),
-        task,
-      )
+      const due = left.filter((rule) => rule.isInTheWay || (isLast && hasStopped(now, rule)))
+      await remove(world, now, due, task)
       if (isLast) return
       if (Number.isFinite(untilMs)) task.say('waiting for host ports to forward to the new sandboxes')
       await world.clock.sleep(lookEveryMs, task.signal)
@@ -67,12 +62,12 @@ export async function withHostPortsUpdated(
   await allEnded([working, follow()])
 }
 
+const hasStopped = ({ sandboxes }: NodeFacts, { sandbox }: HostPort) =>
+  sandboxes?.every(({ id, ready }) => id !== sandbox || !ready)
+
 /** A run that was killed just after the node's last pod had moved leaves such a rule. */
 export const hasRuleInTheWay = (node: NodeFacts | undefined): boolean =>
-  node !== undefined &&
-  hostPortsOf(node).some(
-    ({ sandbox, isInTheWay }) => isInTheWay && node.sandboxes?.every(({ id, ready }) => id !== sandbox || !ready),
-  )
+  node !== undefined && hostPortsOf(node).some((rule) => rule.isInTheWay && hasStopped(node, rule))
 
 async function remove(world: World, node: NodeFacts, rules: readonly HostPort[], task: TaskContext): Promise<void> {
   const ids = new Set(rules.map(({ sandbox }) => sandbox))

@@ -13,6 +13,7 @@ import { isDns, isReplica, type Pod, turnsOf } from '../../cluster/pods/turns.ts
 import { allEnded } from '../../engine/all-ended.ts'
 import type { Rendering, TaskContext } from '../../engine/model.ts'
 import type { Facts, FamilyName } from '../../model/facts/facts.ts'
+import { withNode } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { HopelessError, waitFor } from '../../model/steps/wait-for.ts'
 import type { World } from '../../model/steps/world.ts'
@@ -62,11 +63,10 @@ export function renderPods({ sandboxes }: PodsChange): Rendering {
 
 /** The facts without the sandboxes that a change stops. */
 export function withoutSandboxes(facts: Facts, target: string, change: PodsChange): Facts {
-  const node = facts.nodes[target]
-  if (!node?.sandboxes) return facts
   const stopped = new Set(change.sandboxes.map(({ id }) => id))
-  const sandboxes = node.sandboxes.filter(({ id }) => !stopped.has(id))
-  return { ...facts, nodes: { ...facts.nodes, [target]: { ...node, sandboxes } } }
+  return withNode(facts, target, ({ sandboxes }) =>
+    sandboxes ? { sandboxes: sandboxes.filter(({ id }) => !stopped.has(id)) } : {},
+  )
 }
 
 const stopScript = shellFile(import.meta.url, './stop-sandboxes.sh')

@@ -1,5 +1,5 @@
-import { ciliumAbsent } from '../../changes/cleanup/cilium.ts'
-import { guardedLeftovers } from '../../changes/release/guarded-steps.ts'
+import { ciliumAbsent, ciliumTables } from '../../changes/cleanup/cilium.ts'
+import { guardedRules } from '../../changes/cleanup/guarded-steps.ts'
 import { ciliumUninstalled } from '../../changes/release/uninstalled.ts'
 import { clusterHealthy } from '../../cluster/k3s/cluster-health.ts'
 import { whilePodsChange } from '../../cluster/pods/starting.ts'
@@ -21,16 +21,19 @@ export const toFlannelSteps = {
   },
 
   'cilium-leftovers': withOptions({ includeUnreachable }, (given) =>
-    guardedLeftovers({
-      ...onNodes(nodesFor(given)),
-      title: "Remove Cilium's interfaces, rules, BPF programs and files",
-      why: "Cilium's interfaces, rules and files stay after Cilium is uninstalled, and Cilium's tunnel keeps flannel from starting.",
-      operation: bind(ciliumAbsent, () => undefined),
-      effects: ['removes-leftovers'],
-      risk: 'pods on Cilium lose their network until they are recreated',
-      timeoutMs: minutes(2),
-      outage: { what: 'every connection of pods, until each is recreated', expectedMs: 120_000 },
-    }),
+    guardedRules(
+      {
+        ...onNodes(nodesFor(given)),
+        title: "Remove Cilium's interfaces, rules, BPF programs and files",
+        why: "Cilium's interfaces, rules and files stay after Cilium is uninstalled, and Cilium's tunnel keeps flannel from starting.",
+        operation: bind(ciliumAbsent, () => undefined),
+        effects: ['removes-leftovers'],
+        risk: 'pods on Cilium lose their network until they are recreated',
+        timeoutMs: minutes(2),
+        outage: { what: 'every connection of pods, until each is recreated', expectedMs: 120_000 },
+      },
+      ciliumTables,
+    ),
   ),
 
   'pods-on-flannel': {

@@ -69,33 +69,25 @@ function cniFolderReady(facts: Facts, inventory: Inventory): Finding[] {
       const here = usesCiliums.on(name)
       const configurations = configurationsIn(cni, defaultConfDir)
       const others = configurations.filter(({ path }) => path > conflistPath).map(({ path }) => path)
-      return [
-        ...configurations
-          .filter(({ path }) => path < conflistPath)
-          .map(({ path }) =>
-            here.blocks(
-              `${path} sorts before Cilium's CNI configuration by name, so pods would get that network`,
-              `on ${name}, move that file to another folder. K3s with flannel does not read it`,
-            ),
-          ),
-        ...configurations
-          .filter(({ path, text }) => path === conflistPath && String(pluginsIn(text ?? '')) !== String(wanted))
-          .map(({ path }) =>
-            here.blocks(
-              `${path} is left from another installation: it does not have the plugins ${wanted.join(' and ')}`,
-              `on ${name}: rm ${path}. K3s with flannel does not read it`,
-            ),
-          ),
-        ...(others.length === 0 || keepsOthers.safeParse(inventory.cilium.values).success
-          ? []
-          : [
-              here.harms(
-                namesOf('cni-renamed', others),
-                `Cilium will rename ${firstFew(others)} to *.cilium_bak. Podman or nerdctl may need these CNI configurations`,
-                'if a program needs them, set cni.exclusive to false under cilium.values in the inventory',
-              ),
-            ]),
-      ]
+      const blockers = configurations.flatMap(({ path, text }) => {
+        if (path < conflistPath)
+          return here.blocks(
+            `${path} sorts before Cilium's CNI configuration by name, so pods would get that network`,
+            `on ${name}, move that file to another folder. K3s with flannel does not read it`,
+          )
+        if (path !== conflistPath || String(pluginsIn(text ?? '')) === String(wanted)) return []
+        return here.blocks(
+          `${path} is left from another installation: it does not have the plugins ${wanted.join(' and ')}`,
+          `on ${name}: rm ${path}. K3s with flannel does not read it`,
+        )
+      })
+      if (others.length === 0 || keepsOthers.safeParse(inventory.cilium.values).success) return blockers
+      const renamed = here.harms(
+        namesOf('cni-renamed', others),
+        `Cilium will rename ${firstFew(others)} to *.cilium_bak. Podman or nerdctl may need these CNI configurations`,
+        'if a program needs them, set cni.exclusive to false under cilium.values in the inventory',
+      )
+      return [...blockers, renamed]
     })
   return orFine(found, usesCiliums, `nothing else is in ${defaultConfDir}`)
 }

@@ -18,7 +18,7 @@ export function backendKnown(facts: Facts, move: Move): Finding[] {
   if (flag === undefined)
     return [knownBackend.unknown('no server has a flannel-backend', 'check the flags of the servers')]
   const kind = flag.value.split('=')[0] ?? ''
-  if (kind === 'none') return flannelOffByRun(facts, knownBackend)
+  if (kind === 'none') return [flannelOffByRun(facts, knownBackend) ?? []].flat()
   const backend = backendNames.find((name) => name === flag.value)
   if (backend === undefined)
     return [
@@ -101,30 +101,26 @@ export function familiesKnown(facts: Facts, move: Move): Finding[] {
  * Without K3s' own flannel, another CNI carries the pods, unless an earlier run switched flannel off: a run installs Cilium
  * first, or can only be resumed.
  */
-function flannelOffByRun(facts: Facts, here: About): Finding[] {
-  if (isInstalledByRun(facts)) return [here.fine('flannel is off already, and Cilium was installed by migrate')]
+function flannelOffByRun(facts: Facts, here: About): Finding | null {
+  if (isInstalledByRun(facts)) return here.fine('flannel is off already, and Cilium was installed by migrate')
   const running = Object.values(facts.nodes).find((node) => node.unit.role === 'server' && runsFlannel(node))
   // That finding names the same edit.
-  if (running !== undefined && flagsInForce(facts).some(isBlocking)) return []
+  if (running !== undefined && flagsInForce(facts).some(isBlocking)) return null
   if (running !== undefined)
-    return [
-      here.blocks(
-        `flannel-backend is none in ${running.k3s.flags['flannel-backend']?.from}, but K3s on ${running.name} still runs flannel`,
-        `undo the edit, for example "flannel-backend: ${backendOf(facts)}". Do not restart K3s until you have undone the edit: pods would have no network`,
-      ),
-    ]
+    return here.blocks(
+      `flannel-backend is none in ${running.k3s.flags['flannel-backend']?.from}, but K3s on ${running.name} still runs flannel`,
+      `undo the edit, for example "flannel-backend: ${backendOf(facts)}". Do not restart K3s until you have undone the edit: pods would have no network`,
+    )
   const { chart, daemonSet } = facts.kube.cilium
-  return [
-    chart === null && daemonSet === null
-      ? here.blocks(
-          "flannel-backend is none, and Cilium is not installed: pods have a network that is not K3s' own flannel. migrate can only move from K3s' flannel",
-          'stay with the present network. If a run was stopped half-way: migrate resume, or migrate rollback. If that run has lost a node for good: migrate plan --runbook cilium-to-flannel',
-        )
-      : here.blocks(
-          'flannel-backend is none, and this Cilium was not installed by migrate. The move would replace all its values, also for encryption and BGP',
-          'stay with this Cilium. To change only its routing: migrate plan --runbook routing-mode-change --to native',
-        ),
-  ]
+  return chart === null && daemonSet === null
+    ? here.blocks(
+        "flannel-backend is none, and Cilium is not installed: pods have a network that is not K3s' own flannel. migrate can only move from K3s' flannel",
+        'stay with the present network. If a run was stopped half-way: migrate resume, or migrate rollback. If that run has lost a node for good: migrate plan --runbook cilium-to-flannel',
+      )
+    : here.blocks(
+        'flannel-backend is none, and this Cilium was not installed by migrate. The move would replace all its values, also for encryption and BGP',
+        'stay with this Cilium. To change only its routing: migrate plan --runbook routing-mode-change --to native',
+      )
 }
 
 export const flannelSupported: Rule = {

@@ -47,10 +47,7 @@ const portsNamed = (pods: Facts['kube']['pods']): string =>
   firstFew([...new Set(pods.map((pod) => `${workloadTitle(pod)}: ${portsOf(pod).join(', ')}`))])
 
 const portsOf = (pod: Facts['kube']['pods'][number]): number[] => [
-  ...new Set([
-    ...pod.hostPorts,
-    ...(pod.containerPorts ?? []).flatMap(({ hostPort }) => (hostPort === null ? [] : [hostPort])),
-  ]),
+  ...new Set([...pod.hostPorts, ...(pod.containerPorts ?? []).flatMap(({ hostPort }) => hostPort ?? [])]),
 ]
 
 export const hostPortsWork: Rule = {

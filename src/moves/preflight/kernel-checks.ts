@@ -84,9 +84,7 @@ export function bpfMounted(facts: Facts): Finding[] {
 export const sparesPackets = about('reverse-path-filter', "reverse path filtering does not drop Cilium's packets")
 
 export function rpFilter(facts: Facts, { cilium }: Inventory): Finding[] {
-  const isByHand =
-    Object(Object(cilium.wanted?.values).sysctlfix).enabled === false ||
-    Object(cilium.values.sysctlfix).enabled === false
+  const isByHand = [cilium.wanted?.values, cilium.values].some((one) => Object(one?.sysctlfix).enabled === false)
   return onEachNode(facts, 'kernel', sparesPackets, (kernel, here, node) => {
     if (kernel.lateRpFilter.length > 0)
       return here.blocks(

@@ -112,10 +112,7 @@ const cephPeers: Limit = ({ kube, nodes, obstacles }) => {
   const lacking = old.filter(({ host }) => !/\.el\d/.test(host.kernel))
   if (lacking.length > 0 && kube.services.some(({ name }) => name.startsWith('rook-ceph-mon-')))
     return noLimit.harms(
-      namesOf(
-        'ceph-refused',
-        lacking.map(({ name }) => name),
-      ),
+      lacking.map(({ name }) => `ceph-refused:${name}`),
       `${refuses}. Rook's monitors have Services, and the kernel of ${named(lacking)} is too old`,
       `${fix}. Or keep kube-proxy`,
     )

@@ -50,20 +50,20 @@ export function lacksPodOnSomeNode({ kube }: Facts, service: Service): boolean {
 
 const addressesReached = about('external-addresses', 'pods reach the external addresses of Services')
 
+const policyNotSaved = addressesReached.unsure(
+  'the saved facts do not say which Services have externalTrafficPolicy: Local',
+  readAgain,
+)
+
 /** For a Cilium on K3s' own pod range. With another range, `localServices` says more. */
 export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Finding[] {
   const { services, nodes } = facts.kube
-  if (services.some(({ localOnly }) => localOnly === undefined))
-    return [
-      addressesReached.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain),
-    ]
+  if (services.some(({ localOnly }) => localOnly === undefined)) return [policyNotSaved]
   const local = services.filter(({ localOnly }) => localOnly && nodes.length > 1)
   const balanced = local.filter(({ type }) => type === 'LoadBalancer')
   // These releases then take a pod for a client outside.
   const hasFault =
     servesBalancersBesideKubeProxy(cilium.version) && !cilium.kubeProxyReplacement && kubeProxyRuns(facts)
-  const warn = (some: readonly Service[], detail: (names: string) => string, fix: string) =>
-    some.length === 0 ? [] : [addressesReached.warns(detail(named(some)), fix)]
   const harm = (all: readonly Service[], detail: (names: string) => string, fix: string) => {
     const some = all.filter((one) => lacksPodOnSomeNode(facts, one))
     return some.length === 0 ? [] : [addressesReached.harms(localAddressNames(some), detail(named(some)), fix)]
@@ -81,17 +81,17 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
       "let pods use the Service's own name, or run a pod of each of these Services on every node",
     ),
   ]
-  const found = [
-    ...ofPods.map((one) =>
-      unlessUnused(facts, ({ client, via }) => client.kind === 'workload' && via === 'external-address', one),
-    ),
-    ...warn(
-      serviceLbRuns(facts) ? balanced.filter(hasUdp) : [],
-      (names) =>
-        `ServiceLB can lose large UDP packets on a node that runs no pod of a Service with externalTrafficPolicy: Local: ${names}`,
-      "the Service does not publish such a node's address, and migrate can't see whether a client sends large packets there. Let clients use only the published addresses",
-    ),
-  ]
+  const found = ofPods.map((one) =>
+    unlessUnused(facts, ({ client, via }) => client.kind === 'workload' && via === 'external-address', one),
+  )
+  const withUdp = serviceLbRuns(facts) ? balanced.filter(hasUdp) : []
+  if (withUdp.length > 0)
+    found.push(
+      addressesReached.warns(
+        `ServiceLB can lose large UDP packets on a node that runs no pod of a Service with externalTrafficPolicy: Local: ${named(withUdp)}`,
+        "the Service does not publish such a node's address, and migrate can't see whether a client sends large packets there. Let clients use only the published addresses",
+      ),
+    )
   return orFine(
     found,
     addressesReached,
@@ -115,19 +115,11 @@ export function localNodePortsLost(facts: Facts, recorded: Facts['flows'], here:
       ? `. Also, ${firstFew(refusing)} will see the calling pod instead of its node, and refuse it`
       : ''
   const fixOfRecorded = `set externalTrafficPolicy: Cluster. Or ${fix}, and then accept the name, because the recording keeps the call`
+  const harm = here.harms(localAddressNames(called), `${lost}: ${named(called)}${refused}`, fixOfRecorded)
+  const warning = here.warns(`${lost}: ${named(others)}`, `${fix}. ${unrecorded}`)
   return [
-    ...(called.length === 0
-      ? []
-      : [here.harms(localAddressNames(called), `${lost}: ${named(called)}${refused}`, fixOfRecorded)]),
-    ...(others.length === 0
-      ? []
-      : [
-          unlessUnused(
-            facts,
-            (flow) => callsPortOfNode(facts, flow),
-            here.warns(`${lost}: ${named(others)}`, `${fix}. ${unrecorded}`),
-          ),
-        ]),
+    ...(called.length === 0 ? [] : [harm]),
+    ...(others.length === 0 ? [] : [unlessUnused(facts, (flow) => callsPortOfNode(facts, flow), warning)]),
   ]
 }
 
@@ -192,10 +184,7 @@ export function serviceLbBypassed(facts: Facts, cilium: CiliumSettings, isReplac
  */
 export function localServices(facts: Facts): Finding[] {
   const { services } = facts.kube
-  if (services.some(({ localOnly }) => localOnly === undefined))
-    return [
-      addressesReached.unsure('the saved facts do not say which Services have externalTrafficPolicy: Local', readAgain),
-    ]
+  if (services.some(({ localOnly }) => localOnly === undefined)) return [policyNotSaved]
   const found = services.filter((one) => one.localOnly && lacksPodOnSomeNode(facts, one))
   if (found.length === 0)
     return [addressesReached.fine('no Service with externalTrafficPolicy: Local lacks a pod on some node')]

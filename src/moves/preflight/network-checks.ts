@@ -54,13 +54,8 @@ export function firewallOpen(facts: Facts, { cilium }: Inventory): Finding[] {
       )
     const closed = ranges.filter((range) => !allows(range))
     if (closed.length === 0) return [here.fine(`${active} allows ${ranges.join(' and ')}`), reload]
-    const fix = `allow ${closed.join(' and ')} at ${
-      isTrusted
-        ? "every port, as flannel's pods are"
-        : portsOfK3s(node)
-            .map(({ port }) => `${port}/tcp`)
-            .join(' and ')
-    }`
+    const ofK3s = portsOfK3s(node).map(({ port }) => `${port}/tcp`)
+    const fix = `allow ${closed.join(' and ')} at ${isTrusted ? "every port, as flannel's pods are" : ofK3s.join(' and ')}`
     const commands = closed.flatMap((range) =>
       isTrusted ? howToTrust(node, range, anyOther) : howToOpen(node, [range], portsOfK3s(node), () => []),
     )

@@ -78,14 +78,13 @@ export function podsEndSoon(facts: Facts): Finding[] {
     ({ hostNetwork, phase, graceSeconds = 0 }) =>
       !hostNetwork && phase === 'Running' && graceSeconds > longGraceSeconds,
   )
-  return slow.length === 0
-    ? [endsSoon.fine('their grace periods are shorter')]
-    : [
-        endsSoon.warns(
-          `each of these pods may take longer to terminate, and takes no new connections meanwhile: ${firstFew(slow.map((pod) => `${namespacedName(pod)} (${pod.graceSeconds} s)`))}`,
-          'tell their users, or set a shorter terminationGracePeriodSeconds before the run',
-        ),
-      ]
+  if (slow.length === 0) return [endsSoon.fine('their grace periods are shorter')]
+  return [
+    endsSoon.warns(
+      `each of these pods may take longer to terminate, and takes no new connections meanwhile: ${firstFew(slow.map((pod) => `${namespacedName(pod)} (${pod.graceSeconds} s)`))}`,
+      'tell their users, or set a shorter terminationGracePeriodSeconds before the run',
+    ),
+  ]
 }
 
 /** Pods restart some minutes into a run, and CronJobs are suspended from its start. */

@@ -9,8 +9,8 @@ import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, type Check, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
-import { notRead } from './pod-checks.ts'
+import { about, type Check, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
+import { notRead, notSaved } from './pod-checks.ts'
 
 const longhorn = 'driver.longhorn.io'
 const untilDetached =
@@ -55,7 +55,7 @@ const sharesByNfs = [longhorn, 'pxd.portworx.com', 'robin']
 
 /** Says why PersistentVolumes are unknown, if they are. */
 function volumesUnread(check: Check, { obstacles }: Facts): Finding[] {
-  if (obstacles === undefined) return [check.unsure('the saved facts have no volumes', readAgain)]
+  if (obstacles === undefined) return [notSaved(check, 'volumes')]
   const why = obstacles.unread.PersistentVolume
   return why === undefined ? [] : [notRead(check, ['PersistentVolume'], why, 'pv')]
 }

@@ -2,6 +2,7 @@
 import { readPods } from '../../access/kube/read.ts'
 import { parseYaml, sameValues } from '../../base/yaml-text.ts'
 import { underGuardsLeft, undoUnderGuard } from '../../changes/guard/under-guard.ts'
+import { deleteAgents } from '../../changes/release/agents-restarted.ts'
 import { releaseOf } from '../../changes/release/release-change.ts'
 import { isOperator, startWatch } from '../../changes/release/start-watch.ts'
 import { setValues, valuesInForce } from '../../changes/release/values-set.ts'
@@ -43,14 +44,11 @@ export const agentRestarted = (stage: Stage): Operation<Facts, World, undefined,
   undo: restartedLater,
 })
 
-const pod = { apiVersion: 'v1', kind: 'Pod' }
-const namespace = 'kube-system'
-
 async function restartOperator(world: World, task: TaskContext): Promise<void> {
-  const list = async () => (await readPods(world.kube, namespace)).filter(isOperator)
+  const list = async () => (await readPods(world.kube, 'kube-system')).filter(isOperator)
   const old = (await list()).map(({ name }) => name)
   if (old.length === 0) return
-  await Promise.all(old.map((name) => world.kube.delete(pod, name, namespace)))
+  await deleteAgents(world, old)
   const watch = startWatch(world, task)
   await watchFor(world, task, "Cilium's operator", async () => {
     const all = await list().catch(async (error: unknown) => {

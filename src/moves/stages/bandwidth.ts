@@ -9,7 +9,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { about, firstFew, namesOf, onEachNode, readAgain } from '../../model/steps/finding.ts'
-import { type GateBody, minutes } from '../../model/steps/step.ts'
+import { minutes } from '../../model/steps/step.ts'
 import { hasBandwidthLimit, networkedPods } from '../in-place/network-needs.ts'
 import { isMoved, runAtEnd, runAtStart } from './as-run.ts'
 import { changesUnder } from './settings.ts'
@@ -148,24 +148,21 @@ export const bandwidthManagerFits: Rule = {
 const managerCheck = about('bandwidth-manager', 'the bandwidth manager runs')
 
 export const bandwidthSteps = {
-  'stage-paced': withOptions(
-    { stage },
-    ({ stage: { values } }): GateBody => ({
-      kind: 'gate',
-      title: 'The bandwidth manager runs on every node',
-      why: 'If a Cilium agent cannot use the bandwidth manager, it only logs that, and enforces no limit.',
-      reads: ['kernel'],
-      check: (facts) =>
-        onEachNode(facts, 'kernel', managerCheck, ({ sysctls }, here) =>
-          sysctls[queue] === 'fq'
-            ? here.fine(`${queue} is fq`)
-            : here[sysctls[queue] === undefined ? 'warns' : 'blocks'](
-                `${queue} is ${sysctls[queue] ?? 'absent'}, so Cilium's agent has switched the bandwidth manager off. No limit is enforced on this node`,
-                "look for 'bandwidth manager' in the log of that node's Cilium agent",
-              ),
-        ),
-      timeoutMs: minutes(1),
-      when: () => isOn(values, enabled),
-    }),
-  ),
+  'stage-paced': withOptions({ stage }, ({ stage: { values } }) => ({
+    kind: 'gate',
+    title: 'The bandwidth manager runs on every node',
+    why: 'If a Cilium agent cannot use the bandwidth manager, it only logs that, and enforces no limit.',
+    reads: ['kernel'],
+    check: (facts) =>
+      onEachNode(facts, 'kernel', managerCheck, ({ sysctls }, here) =>
+        sysctls[queue] === 'fq'
+          ? here.fine(`${queue} is fq`)
+          : here[sysctls[queue] === undefined ? 'warns' : 'blocks'](
+              `${queue} is ${sysctls[queue] ?? 'absent'}, so Cilium's agent has switched the bandwidth manager off. No limit is enforced on this node`,
+              "look for 'bandwidth manager' in the log of that node's Cilium agent",
+            ),
+      ),
+    timeoutMs: minutes(1),
+    when: () => isOn(values, enabled),
+  })),
 } satisfies StepTable

@@ -57,10 +57,10 @@ const withoutMonitors = (own: Values): string =>
 function keyNamedIn(words: string, own: Values): string | undefined {
   if (/^Service Monitor/.test(words)) return monitorsIn(own)[0]
   const paths = pathsIn(own)
+  const withoutUrls = words.replace(/https?:\S+/g, '')
   // A schema's errors have `/bpf/masquerade`.
   const names: string[] =
-    words
-      .replace(/https?:\S+/g, '')
+    withoutUrls
       .replaceAll('.Values.', '')
       .replace(/'\/(\S+)'/g, (_, path) => path.replaceAll('/', '.'))
       .match(/\w+(\.\w+)*/g) ?? []
@@ -68,10 +68,7 @@ function keyNamedIn(words: string, own: Values): string | undefined {
     paths.filter((path) => all.some((name) => `${name}.`.startsWith(`${path}.`)))
   const exact = paths.filter((path) => names.includes(path))
   // "The cluster name is invalid"
-  const spoken = words
-    .replace(/https?:\S+/g, '')
-    .replaceAll(' ', '')
-    .toLowerCase()
+  const spoken = withoutUrls.replaceAll(' ', '').toLowerCase()
   const described = paths.filter(
     (path) => path.includes('.') && spoken.includes(path.replaceAll('.', '').toLowerCase()),
   )
@@ -94,10 +91,8 @@ function adviceFor(words: string, path: string | undefined, own: Values): string
 const chartCheck = about('values-chart', "Cilium's chart accepts the values of every stage")
 
 function chartAccepts(context: PlanningContext, sets: readonly ValueSet[], retired: readonly Problem[]): Finding[] {
-  const {
-    inventory: { cilium },
-    facts,
-  } = context
+  const { facts } = context
+  const { cilium } = context.inventory
   if (sets.some(({ rendering }) => rendering === undefined)) {
     const problems = facts.chart?.problems ?? []
     const fix =

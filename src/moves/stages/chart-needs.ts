@@ -147,10 +147,9 @@ export const chartFindsObjects: Rule = {
   reads: ['needed'],
   when: hasOwnValues,
   find(now, run) {
-    if (run.made.length === 0)
-      return [...gatewayCrdsFit(run, valueSets(run), now), ...objectsThere(run, valueSets(run), now)]
     // The chart of a later stage may have created what an earlier one referred to.
-    const sets = run.effects.has('applies-your-values') ? valueSets(run).slice(-1) : []
+    const sets =
+      run.made.length === 0 ? valueSets(run) : run.effects.has('applies-your-values') ? valueSets(run).slice(-1) : []
     return [...gatewayCrdsFit(run, sets, now), ...objectsThere(run, sets, now)]
   },
   reason:

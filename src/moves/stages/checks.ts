@@ -32,9 +32,8 @@ const hasHostPort = ({ hostNetwork, hostPorts }: Facts['kube']['pods'][number]):
 function unreachable(context: PlanningContext, check: Check): Finding[] {
   const { inventory, facts } = context
   const [own, start, end] = [ownValues(context), runAtStart(context), runAtEnd(context)]
-  const blocks = (path: string, why: string, fix: string) => [
-    check.blocks(`${whereIs(context, path)}: ${path} is ${JSON.stringify(inForce(end, path))}. ${why}`, fix),
-  ]
+  const blocks = (path: string, why: string, fix: string) =>
+    check.blocks(`${whereIs(context, path)}: ${path} is ${JSON.stringify(inForce(end, path))}. ${why}`, fix)
   const changes = (path: string) => !isSameValue(inForce(start, path), inForce(end, path))
   const write = (path: string) => `write ${path}: ${JSON.stringify(inForce(start, path))} there`
   const orMove = (podCidr: string) =>
@@ -61,65 +60,55 @@ function unreachable(context: PlanningContext, check: Check): Finding[] {
         `The pods have addresses of ${range}`,
         `write [${range}] there${orMove(pools.includes(k3sPodRange(facts)) ? 'keep, and write ipam.mode: kubernetes' : `${pools[0]}, which restarts every pod`)}`,
       )
-    return usesPool && changes(mask) ? blocks(mask, 'Each node has its part of the pod range already', write(mask)) : []
+    return usesPool && changes(mask) && blocks(mask, 'Each node has its part of the pod range already', write(mask))
   }
 
   const port = Number(start.tunnelPort ?? 8472)
   const hasVxlan = (values: typeof start) => !isNative(values) && inForce(values, 'tunnelProtocol') === 'vxlan'
-  return orFine(
-    [
-      ...addresses(),
-      ...(changes('bpf.datapathMode')
-        ? blocks('bpf.datapathMode', 'Running pods keep the kind of interface that they have', 'remove the line')
-        : []),
-      ...(isOn(start, 'ipv6.enabled') && !isOn(end, 'ipv6.enabled')
-        ? blocks('ipv6.enabled', 'The pods have IPv6 addresses', 'remove the line')
-        : []),
-      ...(isNative(end) &&
+  const identities = 'A change of this value gives every pod another identity, and policies drop its packets meanwhile'
+  const found = [
+    addresses(),
+    changes('bpf.datapathMode') &&
+      blocks('bpf.datapathMode', 'Running pods keep the kind of interface that they have', 'remove the line'),
+    isOn(start, 'ipv6.enabled') &&
+      !isOn(end, 'ipv6.enabled') &&
+      blocks('ipv6.enabled', 'The pods have IPv6 addresses', 'remove the line'),
+    isNative(end) &&
       isOn(start, 'autoDirectNodeRoutes') &&
       backendOf(facts) === 'host-gw' &&
       changes('autoDirectNodeRoutes') &&
-      ![start, end].every((values) => isOn(values, 'bgpControlPlane.enabled'))
-        ? blocks('autoDirectNodeRoutes', 'No node would have routes to the pods of the others', 'write true there')
-        : []),
-      ...['cluster.name', 'cluster.id'].flatMap((path) =>
-        changes(path)
-          ? blocks(
-              path,
-              'A change of this value gives every pod another identity, and policies drop its packets meanwhile',
-              write(path),
-            )
-          : [],
+      ![start, end].every((values) => isOn(values, 'bgpControlPlane.enabled')) &&
+      blocks('autoDirectNodeRoutes', 'No node would have routes to the pods of the others', 'write true there'),
+    ...['cluster.name', 'cluster.id'].filter(changes).map((path) => blocks(path, identities, write(path))),
+    !isOn(end, 'kubeProxyReplacement') &&
+      (isOn(own, 'kubeProxyReplacement') || !kubeProxyRuns(facts)) &&
+      blocks(
+        'kubeProxyReplacement',
+        'K3s runs without kube-proxy, so nothing would serve Services',
+        'write true there',
       ),
-      ...(!isOn(end, 'kubeProxyReplacement') && (isOn(own, 'kubeProxyReplacement') || !kubeProxyRuns(facts))
-        ? blocks(
-            'kubeProxyReplacement',
-            'K3s runs without kube-proxy, so nothing would serve Services',
-            'write true there',
-          )
-        : []),
-      ...(servesHostPorts(start) && !servesHostPorts(end) && facts.kube.pods.some(hasHostPort)
-        ? blocks(
-            'cni.chainingMode',
-            'Beside kube-proxy, only portmap serves host ports and ServiceLB',
-            'write portmap there',
-          )
-        : []),
-      ...(hasVxlan(start) && hasVxlan(end) && Number(end.tunnelPort || 8472) !== port
-        ? blocks(
-            'tunnelPort',
-            `The tunnel runs on port ${port}, and nodes with different ports don't reach each other`,
-            'remove the line',
-          )
-        : []),
-      ...(hasVxlan(start) && port !== inventory.cilium.tunnelPort
-        ? [check.blocks(`Cilium's tunnel runs on port ${port}`, `set cilium.tunnelPort in the inventory to ${port}`)]
-        : []),
-      ...dangersIn(own, alwaysDangerous, check, (path) => `remove ${path} from ${whereIs(context, path)}`),
-    ],
-    check,
-    'yes',
-  )
+    servesHostPorts(start) &&
+      !servesHostPorts(end) &&
+      facts.kube.pods.some(hasHostPort) &&
+      blocks(
+        'cni.chainingMode',
+        'Beside kube-proxy, only portmap serves host ports and ServiceLB',
+        'write portmap there',
+      ),
+    hasVxlan(start) &&
+      hasVxlan(end) &&
+      Number(end.tunnelPort || 8472) !== port &&
+      blocks(
+        'tunnelPort',
+        `The tunnel runs on port ${port}, and nodes with different ports don't reach each other`,
+        'remove the line',
+      ),
+    hasVxlan(start) &&
+      port !== inventory.cilium.tunnelPort &&
+      check.blocks(`Cilium's tunnel runs on port ${port}`, `set cilium.tunnelPort in the inventory to ${port}`),
+    ...dangersIn(own, alwaysDangerous, check, (path) => `remove ${path} from ${whereIs(context, path)}`),
+  ].filter((one) => one !== false)
+  return orFine(found, check, 'yes')
 }
 
 export const valuesReachable: Rule = {

@@ -76,39 +76,35 @@ function apiDependsOn({ facts }: PlanningContext, host: string, hasKubeProxy: bo
     : undefined
 }
 
-function wayToApi(context: PlanningContext, { asRun, values }: ValueSet): Finding[] {
+function wayToApi(context: PlanningContext, { asRun, values }: ValueSet): Finding | null {
   const hasKubeProxy = kubeProxyRuns(context.facts) && !servesServices(values)
   const { path, endpoints } = apisOf(context.facts, asRun)
   const fix = path === 'k8sServiceHost' ? localApi : `remove ${path}, and ${localApi}`
   const at = whereIs(context, path)
   const [first, second] = endpoints
   if (first === undefined) {
-    if (hasKubeProxy) return []
-    return [
-      apiAddressOf(values).length > 0
-        ? check.unsure(
-            `${whereIs(context, 'k8sServiceHostRef')}: the API's address is in a ConfigMap, which was not read. If that address needs Cilium, no Cilium agent starts after a power cut`,
-            `remove k8sServiceHostRef, and ${localApi}`,
-          )
-        : check.blocks(
-            `${at}: Cilium's agents get no address of the API, and the API's Service does not work until they run. ${dead}`,
-            fix,
-          ),
-    ]
+    if (hasKubeProxy) return null
+    return apiAddressOf(values).length > 0
+      ? check.unsure(
+          `${whereIs(context, 'k8sServiceHostRef')}: the API's address is in a ConfigMap, which was not read. If that address needs Cilium, no Cilium agent starts after a power cut`,
+          `remove k8sServiceHostRef, and ${localApi}`,
+        )
+      : check.blocks(
+          `${at}: Cilium's agents get no address of the API, and the API's Service does not work until they run. ${dead}`,
+          fix,
+        )
   }
   // `api-address` refuses it.
-  if (first.host === 'auto') return []
+  if (first.host === 'auto') return null
   const needs = endpoints.map(({ host, port }) => needOfCilium(context, host, port, hasKubeProxy))
-  if (needs.every(Boolean)) return [check.blocks(`${at}: the API's address ${first.host} ${needs[0]}. ${dead}`, fix)]
+  if (needs.every(Boolean)) return check.blocks(`${at}: the API's address ${first.host} ${needs[0]}. ${dead}`, fix)
   if (isLoopback(first.host) && String(valueAt(values, 'operator.hostNetwork')) === 'false')
-    return [
-      check.blocks(
-        `${whereIs(context, 'operator.hostNetwork')}: the operator would look for the API at ${first.host} in its own pod`,
-        'remove operator.hostNetwork',
-      ),
-    ]
+    return check.blocks(
+      `${whereIs(context, 'operator.hostNetwork')}: the operator would look for the API at ${first.host} in its own pod`,
+      'remove operator.hostNetwork',
+    )
   const doubt = second === undefined && apiDependsOn(context, first.host, hasKubeProxy)
-  return doubt ? [check.warns(`${at}: the API's address ${first.host} ${doubt}`, fix)] : []
+  return doubt ? check.warns(`${at}: the API's address ${first.host} ${doubt}`, fix) : null
 }
 
 const policies = ['image.pullPolicy', 'operator.image.pullPolicy']
@@ -142,7 +138,7 @@ function wayToImages(context: PlanningContext, set: ValueSet): Finding[] {
 export function startsCold(context: PlanningContext, sets: readonly ValueSet[]): Finding[] {
   const found = new Map<string, Finding>()
   for (const set of sets.toReversed())
-    for (const finding of [...wayToApi(context, set), ...wayToImages(context, set)]) {
+    for (const finding of [wayToApi(context, set) ?? [], wayToImages(context, set)].flat()) {
       const stage = set === sets.at(-1) ? '' : `. This applies to the stage ${set.stage}`
       if (!found.has(finding.detail)) found.set(finding.detail, { ...finding, detail: finding.detail + stage })
     }

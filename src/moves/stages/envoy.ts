@@ -14,13 +14,12 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { about, type Check, firstFew, orFine } from '../../model/steps/finding.ts'
-import { type GateBody, minutes } from '../../model/steps/step.ts'
+import { minutes } from '../../model/steps/step.ts'
 import { changesUnder } from './settings.ts'
 import { type StageDefinition, stage } from './stage.ts'
 
 /*
  * Each Envoy gets its configuration from its node's agent, so the stage waits for them after the restart.
- * ingressController is no part of it: that creates a LoadBalancer Service, and can take another controller's Ingresses.
  */
 
 /** Not `ingressController`: it creates a LoadBalancer Service, and can take the Ingresses of another controller. */
@@ -140,16 +139,13 @@ export function envoyEverywhere({ kube }: Facts, values: Values): Finding[] {
 }
 
 export const envoySteps = {
-  'stage-pods': withOptions(
-    { stage },
-    ({ stage: { values } }): GateBody => ({
-      kind: 'gate',
-      title: 'Envoy is ready on every node',
-      why: 'Envoy is ready only when the Cilium agent of its node serves it. This check sends no request through Envoy.',
-      reads: ['kube'],
-      check: (facts) => awaiting(podGettingReady(facts.kube.pods.filter(isEnvoy)), envoyEverywhere(facts, values)),
-      timeoutMs: minutes(5),
-      when: () => hasEnvoyPods(values),
-    }),
-  ),
+  'stage-pods': withOptions({ stage }, ({ stage: { values } }) => ({
+    kind: 'gate',
+    title: 'Envoy is ready on every node',
+    why: 'Envoy is ready only when the Cilium agent of its node serves it. This check sends no request through Envoy.',
+    reads: ['kube'],
+    check: (facts) => awaiting(podGettingReady(facts.kube.pods.filter(isEnvoy)), envoyEverywhere(facts, values)),
+    timeoutMs: minutes(5),
+    when: () => hasEnvoyPods(values),
+  })),
 } satisfies StepTable

@@ -21,35 +21,29 @@ function releaseSame({ wanted }: CiliumSettings, version: string): Finding[] {
   const second = (what: string, stated: typeof name, ours: string) =>
     stated === undefined || stated.text === ours
       ? []
-      : [
-          releaseCheck.warns(
-            `${at(stated)}: the release's ${what} is ${stated.text}${stated.absentKey ? ` without ${stated.absentKey}` : ''}, and migrate's is ${ours}. If you applied this file, it would install a second Cilium`,
-            stated.absentKey ? `add ${stated.absentKey}: ${ours}` : `write ${ours} there`,
-          ),
-        ]
+      : releaseCheck.warns(
+          `${at(stated)}: the release's ${what} is ${stated.text}${stated.absentKey ? ` without ${stated.absentKey}` : ''}, and migrate's is ${ours}. If you applied this file, it would install a second Cilium`,
+          stated.absentKey ? `add ${stated.absentKey}: ${ours}` : `write ${ours} there`,
+        )
   const otherVersion = () => {
     if (range === undefined || semver.satisfies(version, range.text)) return []
     const fix = `write ${version} there`
     return semver.validRange(range.text) === null
-      ? [
-          releaseCheck.unsure(
-            `${at(range)}: the chart's version is ${range.text}, which can't be compared with ${version}`,
-            fix,
-          ),
-        ]
-      : [
-          releaseCheck.blocks(
-            `${at(range)}: these values are for Cilium ${range.text}, and the cluster gets ${version}`,
-            `${fix}, or change cilium.version in the inventory before the move`,
-          ),
-        ]
+      ? releaseCheck.unsure(
+          `${at(range)}: the chart's version is ${range.text}, which can't be compared with ${version}`,
+          fix,
+        )
+      : releaseCheck.blocks(
+          `${at(range)}: these values are for Cilium ${range.text}, and the cluster gets ${version}`,
+          `${fix}, or change cilium.version in the inventory before the move`,
+        )
   }
   return [
-    ...otherVersion(),
-    ...second('name', name, 'cilium'),
-    ...second('namespace', namespace, 'kube-system'),
-    ...second('storage namespace', storage, 'kube-system'),
-  ]
+    otherVersion(),
+    second('name', name, 'cilium'),
+    second('namespace', namespace, 'kube-system'),
+    second('storage namespace', storage, 'kube-system'),
+  ].flat()
 }
 
 const imagesCheck = about('values-images', "your values name the images of the chart's release")

@@ -7,7 +7,7 @@ import { isOn } from '../../cluster/values/paths.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
+import { about, readAgain } from '../../model/steps/finding.ts'
 import { whereIs } from './as-run.ts'
 import type { ValueSet } from './value-sets.ts'
 
@@ -66,26 +66,22 @@ export function gatewayCrdsFit(context: PlanningContext, sets: readonly ValueSet
 
   const owner = crds.find(({ found }) => found?.release)?.found?.release
   const orElse = `Or remove gatewayAPI.enabled${owner ? `. The Helm release ${owner} has installed the present CRDs, and may write them again` : ''}`
-  const named = (some: typeof crds) =>
-    firstFew(
-      some.map(({ name, version }) => `${version} of ${name}`),
-      some.length,
-    )
+  const named = (some: typeof crds) => some.map(({ name, version }) => `${version} of ${name}`).join(', ')
   const lacking = crds.filter(({ isRequired, listed }) => isRequired && !listed)
   // The operator only looks whether a CRD lists the version, and then fails to watch it (cilium#44920).
   const unserved = crds.filter(({ listed }) => listed?.served === false)
-  const findings = [
-    lacking.length > 0 &&
+  if (lacking.length > 0)
+    return [
       gatewayCheck.blocks(
         `${place}: ${cilium} would start no gateway, because the cluster lacks ${named(lacking)}`,
         `${install}. ${orElse}`,
       ),
-    lacking.length === 0 &&
-      unserved.length > 0 &&
-      gatewayCheck.blocks(
-        `${place}: the operator of ${cilium} would crash, because the cluster lists ${named(unserved)}, but does not serve it`,
-        `${install}, or take that CRD from a channel that serves this version, such as the experimental one. ${orElse}`,
-      ),
-  ].filter((one) => one !== false)
-  return orFine(findings, gatewayCheck, `as ${cilium} needs them`)
+    ]
+  if (unserved.length === 0) return [gatewayCheck.fine(`as ${cilium} needs them`)]
+  return [
+    gatewayCheck.blocks(
+      `${place}: the operator of ${cilium} would crash, because the cluster lists ${named(unserved)}, but does not serve it`,
+      `${install}, or take that CRD from a channel that serves this version, such as the experimental one. ${orElse}`,
+    ),
+  ]
 }

@@ -6,7 +6,7 @@ import { isOn, taken, withValue } from '../../cluster/values/paths.ts'
 import type { Outage } from '../../engine/model.ts'
 import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
-import { all, minutes } from '../../model/steps/step.ts'
+import { minutes, onEveryNode } from '../../model/steps/step.ts'
 import { rangePaths } from './settings.ts'
 import { atOnce, routesDirectly, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
 
@@ -70,8 +70,7 @@ const routesMeanwhile = (what: 'add' | 'delete') =>
 const routesCopy = ({ stage }: PlanningContext & { stage: Stage }, what: 'add' | 'delete') =>
   ({
     operation: routesMeanwhile(what),
-    targets: all,
-    order: 'parallel',
+    ...onEveryNode,
     timeoutMs: minutes(1),
     when: () => !stage.isAtOnce,
   }) as const

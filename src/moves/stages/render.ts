@@ -28,13 +28,11 @@ import {
   withSecrets,
 } from '../../model/facts/secrets.ts'
 import { nodesOfRole } from '../../model/steps/step.ts'
+import type { World } from '../../model/steps/world.ts'
 import { toLookUp } from './chart-needs.ts'
 import { type ValueSet, valueSets } from './value-sets.ts'
 
-interface Cluster {
-  nodes: Nodes
-  kube: KubeApi
-}
+type Cluster = Pick<World, 'nodes' | 'kube'>
 
 /** The chart refuses a ServiceMonitor without it. Where the cluster's APIs were not read, a finding says so instead. */
 const assumedApis = ['monitoring.coreos.com/v1']

@@ -9,7 +9,7 @@ import { mergeValues } from '../../cluster/values/values.ts'
 import type { Outage } from '../../engine/model.ts'
 import { rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
-import { all, minutes } from '../../model/steps/step.ts'
+import { minutes, onEveryNode } from '../../model/steps/step.ts'
 import { devicePaths } from './settings.ts'
 import { type StageDefinition, servesServices, stage } from './stage.ts'
 
@@ -75,8 +75,7 @@ export const servicesSteps = {
       title: "let kube-proxy serve external clients before Cilium's agents restart",
       why: 'When a Cilium agent restarts, it stops translating replies seconds before it stops forwarding requests.',
       operation: devicesFreed,
-      targets: all,
-      order: 'parallel',
+      ...onEveryNode,
       timeoutMs: minutes(1),
       when: () => canFreeDevices(given.stage.before),
     }),

@@ -15,7 +15,7 @@ import { valuesSetBy } from '../../cluster/values/ordinary.ts'
 import { differences } from '../../cluster/values/paths.ts'
 import { heldBack, markOf } from '../../cluster/values/routing-values.ts'
 import { valuesText } from '../../cluster/values/values.ts'
-import { bind, CLUSTER, type Effect } from '../../engine/model.ts'
+import { bind, type Effect } from '../../engine/model.ts'
 import { inYaml } from '../../inventory/problems.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import {
@@ -28,7 +28,7 @@ import {
   withTraits,
 } from '../../model/steps/declare.ts'
 import { firstFew } from '../../model/steps/finding.ts'
-import { all, type ChangeBody, minutes, onCluster, onEveryNode, onNodes } from '../../model/steps/step.ts'
+import { type ChangeBody, minutes, onCluster, onEveryNode, onNodes } from '../../model/steps/step.ts'
 import { agentRestartMs } from '../waves/agents.ts'
 import { inWaves, oneThenAll } from '../waves/in-waves.ts'
 import { agentRestarted, agentsRollback, operatorRestarted } from './agents.ts'
@@ -131,8 +131,7 @@ export const stageSteps = {
       title: 'let portmap serve host ports again',
       why: 'While kube-proxy runs, Cilium serves no host ports.',
       operation: portmapRollback(given.stage.before),
-      targets: all,
-      order: 'parallel',
+      ...onEveryNode,
       timeoutMs: minutes(3),
       when: () => dropsPortmap(given.stage),
     }),
@@ -148,8 +147,7 @@ export const stageSteps = {
       why: 'The operator and the agents read their values only when they start, so the former values must be back first.',
       operation: agentsRollback(given),
       undoEffects: () => ['restores-values'],
-      targets: () => [CLUSTER],
-      order: 'serial',
+      ...onCluster,
       timeoutMs: minutes(10) + given.inventory.nodes.length * 30_000,
     }),
   ),
@@ -157,9 +155,7 @@ export const stageSteps = {
   'stage-values': withOptions({ stage }, { undoneIn: 'stages' }, (given) => ({
     ...onCluster,
     title: "Change the release's values without restarting its agents",
-    why: given.stage.isTested
-      ? "Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off."
-      : "This change of values is not tested on a real cluster. Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off.",
+    why: `${given.stage.isTested ? '' : 'This change of values is not tested on a real cluster. '}Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off.`,
     operation: bind(ciliumValuesSet, ({ kube }: Facts) => ({
       ...releaseOf(given),
       values: valuesMeanwhile(given),

@@ -2,6 +2,7 @@
 
 import ipaddr from 'ipaddr.js'
 import { z } from 'zod'
+import { unlessThrown } from '../../base/errors.ts'
 import { parseYaml } from '../../base/yaml-text.ts'
 import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
 import { sidesOf } from '../../cluster/firewall/sides.ts'
@@ -57,11 +58,7 @@ function ownRanges({ needed }: Facts, values: Values): string[] | null | undefin
   if (answer.found === undefined) return null
   const { text, release } = answer.found
   if (!text || release === 'cilium') return undefined
-  try {
-    return listSchema.parse(parseYaml(text) ?? {}).nonMasqueradeCIDRs ?? []
-  } catch {
-    return null
-  }
+  return unlessThrown(() => listSchema.parse(parseYaml(text) ?? {}).nonMasqueradeCIDRs ?? []) ?? null
 }
 
 /** The range for native routing counts in a tunnel too. */
@@ -137,19 +134,14 @@ function networksUnmasqueraded(context: PlanningContext, check: Check): Finding[
       const networks = nodeNetworks(facts, podRange).filter(
         (one) => isInside(one) || fresh.some((range) => isInCidr(range, one)),
       )
-      const names = [
-        ...new Set(
-          outbound
-            .filter(({ server }) => isInside(server.name))
-            .map(({ client, server }) => `${client.name} -> ${server.name}`),
-        ),
-      ]
+      const flows = outbound.filter(({ server }) => isInside(server.name))
+      const names = [...new Set(flows.map(({ client, server }) => `${client.name} -> ${server.name}`))]
       const hit = [
         ...(networks.length > 0 ? [`the nodes' network ${firstFew(networks)}`] : []),
         ...(names.length > 0 ? [`the recorded flows ${firstFew(names)}`] : []),
       ]
       if (hit.length === 0) return []
-      const called = outbound.map(({ server }) => server.name).filter(isInside)
+      const called = flows.map(({ server }) => server.name)
       return check.harms(
         namesOf('unmasqueraded', [...networks, ...called]),
         `${whereIs(context, path)}: with ${path}, Cilium no longer masquerades the pods' packets for ${hit.join(', and for ')}. Machines there would see pod addresses, and can answer only if they have a route to ${podRange}`,

@@ -2,12 +2,12 @@
  * Which nodes do not run the values that Cilium's release has now. A pod has values in two places: in the template that it was made
  * from, and in the ConfigMap that it has read. After a reboot, it keeps its name and its template, and reads the ConfigMap again.
  */
-import { createHash } from 'node:crypto'
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
 import { nullIfFailed } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
+import { sha256 } from '../../engine/json.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { readTogether } from '../../model/steps/shared-reads.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
@@ -71,8 +71,6 @@ const appOf = ({ metadata }: ApiObject) => metadata.labels?.['k8s-app']
 const hashOf = (one: ApiObject | undefined) => one?.metadata.labels?.[hashLabel]
 const isReady = ({ metadata, status }: ApiObject): boolean =>
   !metadata.deletionTimestamp && !!status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True')
-
-const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex')
 
 /** What agent-config.sh prints for an agent that has read these settings. */
 export const configDigest = (config: Readonly<Record<string, string>>): string =>
