@@ -145,6 +145,7 @@ function approveCommand(): Command {
   })
 }
 
+const unasked = 'ask no questions. If the cluster differs from what the plan expects, the run stops'
 const until = 'stop at the checkpoint after this step, with exit code 4'
 const correctedFile = "use this corrected runbook file instead of the copy in the run's folder"
 
@@ -164,15 +165,12 @@ function runCommand(): Command {
     .option('--until <step>', until)
     .addOption(trialFor())
     .action(async (file, flags, self) => (await import('./run.ts')).run(file, flags, self))
-  return withExamples(
-    withDriveOptions(command, 'ask no questions. If the cluster differs from what the plan expects, the run stops'),
-    {
-      'migrate run': 'make a plan and run it, step by step',
-      'migrate run --until trial':
-        'switch the pods to Cilium, and stop while you can still switch back to flannel in seconds',
-      'migrate run plan.json': 'run exactly the plan that you saved with migrate plan -o plan.json',
-    },
-  )
+  return withExamples(withDriveOptions(command, unasked), {
+    'migrate run': 'make a plan and run it, step by step',
+    'migrate run --until trial':
+      'switch the pods to Cilium, and stop while you can still switch back to flannel in seconds',
+    'migrate run plan.json': 'run exactly the plan that you saved with migrate plan -o plan.json',
+  })
 }
 
 function resumeCommand(): Command {
@@ -181,7 +179,7 @@ function resumeCommand(): Command {
     .option('--until <step>', until)
     .addOption(trialFor())
     .action(async (flags, self) => (await import('./resume.ts')).resumeRun(flags, self))
-  return withDriveOptions(command, 'ask no questions. If the cluster differs from what the plan expects, the run stops')
+  return withDriveOptions(command, unasked)
 }
 
 function rollbackCommand(): Command {

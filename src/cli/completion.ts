@@ -2,24 +2,18 @@ import { existsSync } from 'node:fs'
 import { ShellCompDirective } from '@bomb.sh/tab'
 import tab from '@bomb.sh/tab/commander'
 import type { Command } from 'commander'
-import { MigrateError } from '../base/errors.ts'
+import { nullIfFailed } from '../base/errors.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import { lastInForce } from '../engine/next-commands.ts'
 import { openRunStore, type RunSummary } from '../engine/run-store.ts'
 import { openInventory } from '../inventory/load.ts'
 import { defaultInventory } from './call.ts'
 
-/** Newest first. Empty without an inventory: completion must not fail. */
+/** Newest first. */
 async function knownRuns(): Promise<readonly RunSummary[]> {
-  try {
-    const { stateDir, cluster } = openInventory(defaultInventory(), { checkFiles: false })
-    // Opening a store creates its folders.
-    if (!existsSync(stateDir)) return []
-    return await (await openRunStore(stateDir, cluster.name)).runs()
-  } catch (error) {
-    if (error instanceof MigrateError) return []
-    throw error
-  }
+  const { stateDir, cluster } = openInventory(defaultInventory(), { checkFiles: false })
+  // Opening a store creates its folders.
+  return existsSync(stateDir) ? await (await openRunStore(stateDir, cluster.name)).runs() : []
 }
 
 /** Of bash's script: it could be read only once in a shell, and kept files from being completed. */
@@ -36,7 +30,8 @@ function withoutFaults(print: () => void): void {
 
 /** Completes commands, options and their choices, and the runs and checkpoints of your cluster. */
 export async function addCompletion(root: Command, does: string): Promise<void> {
-  const runs = await knownRuns()
+  // Completion must not fail without an inventory.
+  const runs = (await knownRuns().catch(nullIfFailed)) ?? []
   const completions = tab(root, { completionCommandName: 'completion' })
   const { commands } = completions
   const { ShellCompDirectiveDefault: files, ShellCompDirectiveNoFileComp: noFiles } = ShellCompDirective

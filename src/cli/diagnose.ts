@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { defined } from '../base/defined.ts'
 import { duration } from '../base/duration.ts'
 import { InputError } from '../base/errors.ts'
 import { readBaseline } from '../evidence/baseline/baselines.ts'
@@ -48,11 +49,8 @@ export async function diagnoseCluster(flags: DiagnoseFlags, self: Command): Prom
 }
 
 function refuseMixed({ baseline, suspendCronjobs, restore }: DiagnoseFlags): void {
-  const given = [
-    ...(baseline === undefined ? [] : ['--baseline']),
-    ...(suspendCronjobs === undefined ? [] : ['--suspend-cronjobs']),
-    ...(restore === undefined ? [] : ['--restore']),
-  ]
+  const options = { '--baseline': baseline, '--suspend-cronjobs': suspendCronjobs, '--restore': restore }
+  const given = Object.keys(defined(options))
   if (given.length > 1)
     throw new InputError(`${given.join(' and ')} cannot be used together`, { next: 'Use one of them.' })
 }

@@ -162,14 +162,16 @@ export const approve = (self: Command): Promise<void> =>
     )
   })
 
-export async function run(self: Command): Promise<void> {
+async function setGoing(self: Command, order: (database: Database, listing: orders.Listing) => Promise<unknown>) {
   const file = fileOf(self)
   const listing = listingOf(file)
   await withDatabase(file, async (database) => {
-    await orders.run(database, listing)
+    await order(database, listing)
     await followToEnd(self, database, exitCodeOfRun)
   })
 }
+
+export const run = (self: Command): Promise<void> => setGoing(self, orders.run)
 
 export const pause = (self: Command): Promise<void> =>
   withDatabase(fileOf(self), async (database) => {
@@ -184,14 +186,8 @@ export const pause = (self: Command): Promise<void> =>
     print(self, { kind: 'fleet-paused', isPaused, notRolledBack: takenBack ?? [] }, () => sentence(self, text))
   })
 
-export async function resume(self: Command): Promise<void> {
-  const file = fileOf(self)
-  const listing = listingOf(file)
-  await withDatabase(file, async (database) => {
-    await orders.resume(database, listing, choiceOf(self))
-    await followToEnd(self, database, exitCodeOfRun)
-  })
-}
+export const resume = (self: Command): Promise<void> =>
+  setGoing(self, (database, listing) => orders.resume(database, listing, choiceOf(self)))
 
 export async function rollback(self: Command): Promise<void> {
   const choice = choiceOf(self)

@@ -4,18 +4,11 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net'
 import { finished } from 'node:stream/promises'
 
-/** One page for browsers on this machine. */
-export interface PageServer {
-  /** Only who has this address can read the page. */
-  address: string
-  /** Sends what has changed to the open pages. */
-  send(changes: string): void
-  /** Ends when the open pages have everything. */
-  close(): Promise<void>
-}
-
-/** @param page the whole page as it is now. At its address with `/changes` it gets what is sent */
-export async function servePage(page: () => string): Promise<PageServer> {
+/**
+ * One page for browsers on this machine.
+ * @param page the whole page as it is now. At its address with `/changes` it gets what is sent
+ */
+export async function servePage(page: () => string) {
   const token = randomBytes(32).toString('hex')
   const readers = new Set<ServerResponse>()
   const server = createServer((request, response) => {
@@ -41,11 +34,13 @@ export async function servePage(page: () => string): Promise<PageServer> {
   const isForUs = ({ method, headers }: IncomingMessage) => method === 'GET' && headers.host === host
   const isToken = (given: string) => given !== '' && timingSafeEqual(Buffer.from(given), Buffer.from(token))
   return {
+    /** Only who has this address can read the page. */
     address: `http://${host}/${token}`,
-    send(changes) {
+    send(changes: string) {
       // A browser that does not read gets the next ones.
       for (const reader of readers) if (!reader.writableNeedDrain) reader.write(`data: ${JSON.stringify(changes)}\n\n`)
     },
+    /** Ends when the open pages have everything. */
     async close() {
       const signal = AbortSignal.timeout(5_000)
       const ends = [...readers].map((reader) => finished(reader.end('event: end\ndata:\n\n'), { signal }))

@@ -44,10 +44,9 @@ export function ignoreClosedPipe(stream: NodeJS.WriteStream): void {
 /** Most commands ask nothing, and start sooner without it. */
 const prompts = () => import('@inquirer/prompts')
 
-/** Whether the prompt was left with Ctrl-C or ended by our signal. */
-function isLeft(error: unknown): boolean {
-  return error instanceof Error && (error.name === 'ExitPromptError' || error.name === 'AbortPromptError')
-}
+/** For `catch`: the prompt was left with Ctrl-C, or ended by our signal. */
+const nullIfLeft = (error: unknown): null | Promise<never> =>
+  error instanceof Error && ['ExitPromptError', 'AbortPromptError'].includes(error.name) ? null : Promise.reject(error)
 
 /** An Enter pressed during the last step must not answer the next question. */
 function discardTypedAhead(): void {
@@ -71,12 +70,7 @@ export function promptAsk(signal = new AbortController().signal): Ask {
     async select(message, choices) {
       const { select } = await prompts()
       discardTypedAhead()
-      try {
-        return await select({ message, choices }, { signal })
-      } catch (error) {
-        if (isLeft(error)) return null
-        throw error
-      }
+      return await select({ message, choices }, { signal }).catch(nullIfLeft)
     },
   }
 }
@@ -91,13 +85,9 @@ export function promptSecrets(terminal: Terminal): Secrets {
         })
       }
       const { password } = await prompts()
-      try {
-        return await password({ message: visible(prompt), mask: false })
-      } catch (error) {
-        if (isLeft(error))
-          throw new InputError(`${visible(prompt)} was not entered`, { next: 'Run the same command again.' })
-        throw error
-      }
+      const typed = await password({ message: visible(prompt), mask: false }).catch(nullIfLeft)
+      if (typed !== null) return typed
+      throw new InputError(`${visible(prompt)} was not entered`, { next: 'Run the same command again.' })
     },
   }
 }

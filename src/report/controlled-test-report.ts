@@ -4,6 +4,7 @@ import { type Compared, comparePeriods } from '../evidence/baseline/compare-peri
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { cronJobShares, reconcileCauses } from '../evidence/diagnosis/coincidence.ts'
 import type { TestResult, TestStage } from '../evidence/diagnosis/controlled-test.ts'
+import { tenths } from '../evidence/diagnosis/watched-pairs.ts'
 import { probability, withInterval } from './numbers.ts'
 import { coloursOf, indentedTable, type TextOptions, wrap } from './table.ts'
 
@@ -36,12 +37,6 @@ export const controlledTestSchema = z.object({
 })
 type Report = z.infer<typeof controlledTestSchema>
 
-const tenths = (value: number) => Math.round(value * 10) / 10
-const both = (interval: readonly [number, number], scale: number): [number, number] => [
-  tenths(scale * interval[0]),
-  tenths(scale * interval[1]),
-]
-
 function rateOf<T extends { interval: readonly [number, number] }>(
   compared: Compared<T> | null,
   figure: (one: T) => number,
@@ -49,11 +44,12 @@ function rateOf<T extends { interval: readonly [number, number] }>(
 ): Rate | null {
   if (compared === null) return null
   const { before, after, p, change } = compared
+  const intervalOf = ({ interval: [low, high] }: T): [number, number] => [tenths(scale * low), tenths(scale * high)]
   return {
     before: tenths(scale * figure(before)),
-    beforeInterval: both(before.interval, scale),
+    beforeInterval: intervalOf(before),
     during: tenths(scale * figure(after)),
-    duringInterval: both(after.interval, scale),
+    duringInterval: intervalOf(after),
     p,
     change,
   }
@@ -100,10 +96,8 @@ export function controlledTestText(result: TestResult, options: TextOptions): st
   const { failures, rejects, ...report } = controlledTestReport(result)
   const row = (what: string, rate: Rate | null, unit: string) => {
     if (rate === null) return [what, 'not measured', '', '']
-    const [before, during] = [
-      withInterval(rate.before, rate.beforeInterval, unit),
-      withInterval(rate.during, rate.duringInterval, unit),
-    ]
+    const before = withInterval(rate.before, rate.beforeInterval, unit)
+    const during = withInterval(rate.during, rate.duringInterval, unit)
     return [what, before, during, `${rate.change}, ${probability(rate.p)}`]
   }
   const counts = (what: string, { before, during }: Report['changes']) => [what, String(before), String(during), '']

@@ -2,19 +2,11 @@ import { structuredPatch } from 'diff'
 import { visible } from '../base/visible.ts'
 import type { FileDiff } from '../engine/model.ts'
 
-export interface DiffText {
-  subject: string
-  added: number
-  removed: number
-  /** Unified diff with its header. Each line is safe to print. */
-  lines: string[]
-}
-
 /** With more edits than this, the whole text is shown as replaced. Finding the shortest diff would take minutes. */
 const maxEditLength = 4000
 
 /** A unified diff. null before or after is shown as /dev/null, like `diff -N`. */
-export function unifiedDiff({ subject, before, after }: FileDiff): DiffText {
+export function unifiedDiff({ subject, before, after }: FileDiff) {
   const from = before === null ? '/dev/null' : `before ${subject}`
   const to = after === null ? '/dev/null' : `after ${subject}`
   const options = { context: 3, maxEditLength }
@@ -29,12 +21,13 @@ export function unifiedDiff({ subject, before, after }: FileDiff): DiffText {
     subject: visible(subject),
     added: body.filter((line) => line.startsWith('+')).length,
     removed: body.filter((line) => line.startsWith('-')).length,
+    /** With its header. Each line is safe to print. */
     lines: [`--- ${from}`, `+++ ${to}`, ...body].map((line) => visible(line.replaceAll('\t', '    '))),
   }
 }
 
 /** Those that change something. */
-export const realDiffs = (diffs: readonly FileDiff[] = []): DiffText[] =>
+export const realDiffs = (diffs: readonly FileDiff[] = []) =>
   diffs.map(unifiedDiff).filter(({ added, removed }) => added + removed > 0)
 
 /** A side without lines starts one line earlier, as in `diff -u` and `patch`. */

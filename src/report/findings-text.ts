@@ -201,12 +201,6 @@ export function findingTable(findings: readonly Finding[]): { counts: string; ro
     counts: byLevel.flatMap(({ length }, at) => (length === 0 ? [] : `${length} ${levels[at]}`)).join(', '),
     rows: byLevel
       .flat()
-      .map(({ finding: { title, level, detail, fix = '' }, targets }) => [
-        title,
-        level,
-        targets.join(' '),
-        detail,
-        fix,
-      ]),
+      .map(({ finding: one, targets }) => [one.title, one.level, targets.join(' '), one.detail, one.fix ?? '']),
   }
 }

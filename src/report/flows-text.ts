@@ -24,15 +24,12 @@ export function flowsText(
   const seenMs = ({ answeredMs, beforeMs }: JudgedFlow) => Number(answeredMs ?? beforeMs)
   // What ran last should have run again first.
   const unseen = flows.filter(({ state }) => state === 'not-seen').toSorted((a, b) => seenMs(b) - seenMs(a))
+  const why = (flow: JudgedFlow) =>
+    `${dropText(flow, untilMs)}${flow.accepted ? ' (accepted)' : flow.intended ? `. ${flow.intended}` : ''}`
   const lastRan = (flow: JudgedFlow) => `${flow.name}, last seen ${duration(untilMs - seenMs(flow))} ago`
   return [
     ...paragraph(flowCounts(judged), width, '', '  '),
-    ...list(
-      'Dropped',
-      dropped,
-      (flow) =>
-        `${dropText(flow, untilMs)}${flow.accepted ? ' (accepted)' : flow.intended ? `. ${flow.intended}` : ''}`,
-    ),
+    ...list('Dropped', dropped, why),
     ...list('Not seen yet', unseen, lastRan),
   ]
 }

@@ -8,7 +8,7 @@ export function journalLine(plan: Plan, entry: JournalEntry): string | null {
   return said === null ? null : `${entry.time.slice(11, 19)}  ${'target' in entry ? '  ' : ''}${visible(said)}`
 }
 
-const titleOf = ({ steps }: Plan, id: string) => steps.find(({ stepId }) => stepId === id)?.title ?? id
+export const titleOf = ({ steps }: Plan, id: string) => steps.find(({ stepId }) => stepId === id)?.title ?? id
 
 function routineText(plan: Plan, entry: JournalEntry): string | null {
   if (entry.kind === 'step-started') return `${titleOf(plan, entry.stepId)} (${entry.stepId})`

@@ -4,6 +4,7 @@ import type { EngineEvent } from '../engine/operator.ts'
 import { printedFindingSchema } from '../engine/records.ts'
 import { otherId } from '../model/steps/finding.ts'
 import type { Now, Renderer } from './renderer.ts'
+import { drawsNothing } from './renderer.ts'
 
 const stepId = z.string()
 const target = z.string()
@@ -128,7 +129,6 @@ export const eventLine = (event: EngineEvent, nowMs: number): RunEvent => JSON.p
 
 /** One event per line. Each is checked against its schema before it is written. */
 export function jsonRenderer(write: (text: string) => void, now: Now): Renderer {
-  const nothing = async (): Promise<void> => {}
   return {
     handle(event) {
       // Parsed again, so the check sees exactly what is written.
@@ -136,8 +136,6 @@ export function jsonRenderer(write: (text: string) => void, now: Now): Renderer 
       eventLineSchema(event.kind).parse(JSON.parse(line))
       write(line)
     },
-    pause: nothing,
-    resume: nothing,
-    close: nothing,
+    ...drawsNothing,
   }
 }

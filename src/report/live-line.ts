@@ -2,15 +2,10 @@ import { clearLine, cursorTo } from 'node:readline'
 import { shorten } from './table.ts'
 
 /** The last line of a terminal, drawn again when its text changes. */
-export interface LiveLine {
-  show(text: string): void
-  clear(): void
-}
-
-export function liveLine(stream: NodeJS.WriteStream): LiveLine {
+export function liveLine(stream: NodeJS.WriteStream) {
   let shown = ''
   return {
-    show(text) {
+    show(text: string) {
       if (text === shown) return
       shown = text
       cursorTo(stream, 0)

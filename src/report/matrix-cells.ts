@@ -54,21 +54,15 @@ function seenOf(outcomes: readonly AttemptClass[]): Seen {
   return { look: lookOf(failed[0]?.[0] ?? 'other'), text }
 }
 
-function lookOf(outcome: AttemptClass): Look {
-  switch (outcome) {
-    case 'ok':
-      return 'works'
-    case 'refused':
-    case 'unreachable':
-    case 'reset':
-      return 'refused'
-    case 'timeout':
-    case 'dns-failed':
-      return outcome
-    default:
-      return 'unknown'
-  }
+const looks: Partial<Record<AttemptClass, Look>> = {
+  ok: 'works',
+  refused: 'refused',
+  unreachable: 'refused',
+  reset: 'refused',
+  timeout: 'timeout',
+  'dns-failed': 'dns-failed',
 }
+const lookOf = (outcome: AttemptClass): Look => looks[outcome] ?? 'unknown'
 
 const cellOf = ({ from, to }: { from: string; to: string }, before: Seen | null, after: Seen | null): Cell => ({
   from,

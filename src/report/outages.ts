@@ -93,23 +93,18 @@ export function stepOutages(
     pairs.length === 0 ? null : measured.filter((one) => one.name === name).map(({ name: _, ...one }) => one)
 
   const hasRun = new Set(starts.map(({ name }) => name))
+  function unannounced(stepId: string, what: string, expectedMs: number | null): StepOutage[] {
+    const own = pairsOf(stepId)
+    return own?.length ? [{ stepId, what, expectedMs, lasted: null, pairs: own }] : []
+  }
   const forward = plan.steps.flatMap((step): StepOutage[] => {
-    const own = pairsOf(step.stepId)
     const announced = isEffective(step) && hasRun.has(step.stepId) ? step.outage : undefined
-    if (announced === undefined)
-      return own === null || own.length === 0
-        ? []
-        : [{ stepId: step.stepId, what: 'nothing', expectedMs: 0, lasted: null, pairs: own }]
+    if (announced === undefined) return unannounced(step.stepId, 'nothing', 0)
     const { what, expectedMs, lasts } = announced
     const lasted = lasts === undefined ? null : interruptions(step.stepId, lasts, journal)
-    return [{ stepId: step.stepId, what, expectedMs, pairs: own, lasted }]
+    return [{ stepId: step.stepId, what, expectedMs, pairs: pairsOf(step.stepId), lasted }]
   })
-  const backward = plan.steps.toReversed().flatMap((step): StepOutage[] => {
-    const own = pairsOf(undoing(step.stepId))
-    return own === null || own.length === 0
-      ? []
-      : [{ stepId: undoing(step.stepId), what: '', expectedMs: null, lasted: null, pairs: own }]
-  })
+  const backward = plan.steps.toReversed().flatMap(({ stepId }) => unannounced(undoing(stepId), '', null))
   return [...forward, ...backward]
 }
 

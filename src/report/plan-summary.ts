@@ -17,34 +17,11 @@ import { isOfStage } from '../model/earlier-releases/stages.ts'
 import { firstFew } from '../model/steps/finding.ts'
 import { isRollbackNote } from '../model/steps/on-rollback.ts'
 
-/** The totals of a plan, for all output formats. */
-export interface PlanSummary {
-  phases: number
-  steps: number
-  changes: number
-  /** Nodes that are changed. */
-  nodes: string[]
-  changesCluster: boolean
-  /** What is different for good. */
-  afterwards: string[]
-  /** What must wait, and for how long. */
-  delays: string[]
-  /** Expected outages: one for each thing that is interrupted, added up over the steps. */
-  outages: { what: string; expectedMs: number }[]
-  /** Steps with changes that cannot be rolled back. */
-  oneWay: PlannedStep[]
-  /** What is unprotected between two steps, and for how long. `to` null: until the end. */
-  open: { from: string; to: string; what: string; lastsMs: number }[]
-  /** Steps after which a rollback costs more, and why. */
-  pointsOfNoReturn: { from: string; why: string }[]
-  /** Without errors and without the time for answers. */
-  estimatedMs: number
-}
-
 /** For steps without an estimate. Reading facts, a check or an edit takes seconds. */
 export const usualStepMs = 2_000
 
-export function summarise(plan: Plan): PlanSummary {
+/** The totals of a plan, for all output formats. */
+export function summarise(plan: Plan) {
   const changing = plan.steps.filter(mayChange)
   const targets = new Set(
     changing.flatMap(({ tasks, unread = [] }) => [...tasks.map(({ target }) => target), ...unread]),
@@ -53,28 +30,37 @@ export function summarise(plan: Plan): PlanSummary {
     phases: new Set(listedSteps(plan).map((step) => step.phaseId)).size,
     steps: listedSteps(plan).length,
     changes: sum(changing.map(({ tasks }) => tasks.length)),
+    /** Nodes that are changed. */
     nodes: [...targets].filter((target) => target !== CLUSTER),
     changesCluster: targets.has(CLUSTER),
+    /** What is different for good. */
     afterwards: plan.steps.flatMap(({ afterwards }) => afterwards ?? []),
+    /** What must wait, and for how long. */
     delays: [...new Set(changing.flatMap(({ delays }) => delays ?? []))],
     outages: addedUp(listedSteps(plan).flatMap(({ outage }) => outage ?? [])),
     open: openSpans(plan.steps),
+    /** Without errors and without the time for answers. */
     estimatedMs: takesMs(plan.steps),
+    /** Steps after which a rollback costs more, and why. */
     pointsOfNoReturn: plan.steps.flatMap(({ stepId, pointOfNoReturn }) =>
       pointOfNoReturn === undefined ? [] : [{ from: stepId, why: pointOfNoReturn }],
     ),
+    /** Steps with changes that cannot be rolled back. */
     oneWay: plan.steps.filter((step) => isEffective(step) && step.undo !== undefined && 'impossible' in step.undo),
   }
 }
 
-export const addedUp = (outages: PlanSummary['outages']): PlanSummary['outages'] =>
+type Expected = { what: string; expectedMs: number }
+
+/** One outage for each thing that is interrupted. */
+export const addedUp = (outages: Expected[]): Expected[] =>
   [...Map.groupBy(outages, ({ what }) => what)].map(([what, same]) => ({
     what,
     expectedMs: sum(same.map(({ expectedMs }) => expectedMs)),
   }))
 
 /** What a plan means for the cluster, in words. */
-export function consequencesOf(summary: PlanSummary) {
+export function consequencesOf(summary: ReturnType<typeof summarise>) {
   const [final] = summary.oneWay
   const costs = summary.pointsOfNoReturn.map(({ from, why }) => `from ${from} on: ${why}`)
   const why = final?.undo && 'impossible' in final.undo ? final.undo.impossible : ''
@@ -89,8 +75,7 @@ export function consequencesOf(summary: PlanSummary) {
   }
 }
 
-export const outageText = ({ what, expectedMs }: PlanSummary['outages'][number]): string =>
-  `${duration(expectedMs)}: ${what}`
+export const outageText = ({ what, expectedMs }: Expected): string => `${duration(expectedMs)}: ${what}`
 
 /** What a person must know of a step, each with its name. */
 export function aboutStep(step: PlannedStep): [name: string, text: string][] {
@@ -116,7 +101,7 @@ export function takesMs(steps: readonly PlannedStep[]): number {
 }
 
 /** An exposure lasts until a step states the next one. The last one is the final state, so it is left out. */
-function openSpans(steps: readonly PlannedStep[]): PlanSummary['open'] {
+function openSpans(steps: readonly PlannedStep[]) {
   const stated = steps.flatMap(({ stepId, exposure }, at) => (exposure === undefined ? [] : [{ stepId, exposure, at }]))
   return stated.flatMap(({ stepId, exposure, at }, index) => {
     const next = stated[index + 1]
@@ -183,10 +168,9 @@ export function targetsOf(step: PlannedStep): string {
 /** Groups equal tasks: a file that is the same on four nodes is shown once. */
 export function alike(tasks: readonly PlannedTask[]): { targets: string[]; rendering: Rendering }[] {
   const groups = Map.groupBy(tasks, ({ rendering }) => JSON.stringify(rendering))
-  return [...groups.values()].flatMap((group) => {
-    const [first] = group
-    return first === undefined ? [] : [{ targets: group.map(({ target }) => target), rendering: first.rendering }]
-  })
+  return [...groups.values()].flatMap((group) =>
+    group[0] ? { targets: group.map(({ target }) => target), rendering: group[0].rendering } : [],
+  )
 }
 
 /** The order of steps and other parameters as `name: value`, for a heading. */

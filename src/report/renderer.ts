@@ -80,10 +80,11 @@ export function plainRenderer(write: (text: string) => void, now: Now, until?: s
       if (text !== null) line(text, isWithinStep(event) ? '  ' : '')
     }
   }
-  return { handle, pause: nothing, resume: nothing, close: nothing }
+  return { handle, ...drawsNothing }
 }
 
 const nothing = async (): Promise<void> => {}
+export const drawsNothing = { pause: nothing, resume: nothing, close: nothing }
 
 function isWithinStep({ kind }: EngineEvent): boolean {
   return /^(task|undo|wave)-|^(drift|node-awaited|gate-passed|recorded)$/.test(kind)

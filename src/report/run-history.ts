@@ -149,26 +149,24 @@ function stepTries(plan: Plan, journal: readonly JournalEntry[]): StepTry[] {
 
 /** Every command that continues a run writes `resumed` first. The time before that entry is a pause. */
 function pausesOf(journal: readonly JournalEntry[]): Pause[] {
-  return journal.flatMap((entry, index): Pause[] => {
+  return journal.flatMap((entry, index): Pause | [] => {
     const before = journal[index - 1]
     if (entry.kind !== 'resumed' || before === undefined) return []
-    return [
-      { fromMs: Date.parse(before.time), untilMs: Date.parse(entry.time), reason: whyPaused(journal.slice(0, index)) },
-    ]
+    const reason = whyPaused(journal.slice(0, index))
+    return { fromMs: Date.parse(before.time), untilMs: Date.parse(entry.time), reason }
   })
 }
 
 /** Why nothing was written for a while after these entries. null: migrate was killed, or its machine failed. */
 function whyPaused(entries: readonly JournalEntry[]): string | null {
   const last = entries.at(-1)
-  if (last === undefined) return null
   // The journal of a take-over opens with what was found, and its first command resumes that.
   const isInherited = entries.some((entry) => entry.kind === 'skipped' && entry.by === 'take-over')
   if (isInherited && entries.every(({ kind }) => kind !== 'resumed')) return 'the move was taken over'
-  if (last.kind === 'stopped') return last.reason
-  if (last.kind === 'failed' || last.kind === 'undo-failed') return 'a step failed'
-  if (last.kind === 'drift') return 'something had changed since the plan was made'
-  if (last.kind === 'run-finished') return 'the run was finished'
-  if (last.kind === 'rollback-finished') return 'the rollback was finished'
+  if (last?.kind === 'stopped') return last.reason
+  if (last?.kind === 'failed' || last?.kind === 'undo-failed') return 'a step failed'
+  if (last?.kind === 'drift') return 'something had changed since the plan was made'
+  if (last?.kind === 'run-finished') return 'the run was finished'
+  if (last?.kind === 'rollback-finished') return 'the rollback was finished'
   return null
 }

@@ -2,32 +2,22 @@ import { duration } from '../base/duration.ts'
 import type { GatherProgress } from '../evidence/baseline/gather.ts'
 import { liveLine } from './live-line.ts'
 
-/** The progress of a watch in one line. It is redrawn on a terminal, and printed once a minute elsewhere. */
-export interface WatchLine {
-  show(progress: GatherProgress): void
-  /** After Ctrl-C: says that the last attempts still end, and how to stop at once. */
-  ending(): void
-  /** Removes the line from the screen. */
-  close(): void
-}
-
 const plainEveryMs = 60_000
 
-export function watchLine(stream: NodeJS.WriteStream, live: boolean, now: () => number): WatchLine {
+/** The progress of a watch in one line. It is redrawn on a terminal, and printed once a minute elsewhere. */
+export function watchLine(stream: NodeJS.WriteStream, live: boolean, now: () => number) {
   let shownMs = Number.NEGATIVE_INFINITY
   let ending = false
   const line = live ? liveLine(stream) : null
   return {
-    show(progress) {
+    show(progress: GatherProgress) {
       if (ending) return
-      if (line !== null) {
-        line.show(watchText(progress))
-        return
-      }
+      if (line !== null) return line.show(watchText(progress))
       if (progress.leftMs === null || now() - shownMs < plainEveryMs) return
       shownMs = now()
       stream.write(`${watchText(progress)}\n`)
     },
+    /** After Ctrl-C: says that the last attempts still end, and how to stop at once. */
     ending() {
       ending = true
       line?.clear()
@@ -35,6 +25,7 @@ export function watchLine(stream: NodeJS.WriteStream, live: boolean, now: () => 
         'Waiting for the last connection attempts to end. To stop at once and lose the results, press Ctrl-C again\n',
       )
     },
+    /** Removes the line from the screen. */
     close() {
       if (!ending) line?.clear()
     },

@@ -1,9 +1,9 @@
 import { once } from 'node:events'
 import { type IncomingMessage, request } from 'node:http'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type PageServer, servePage } from '../../src/cli/page-server.ts'
+import { servePage } from '../../src/cli/page-server.ts'
 
-let server: PageServer
+let server: Awaited<ReturnType<typeof servePage>>
 let url: URL
 beforeAll(async () => {
   server = await servePage(() => '<p>secret</p>')

@@ -14,20 +14,6 @@ import { type Evidence, evidenceSchema } from './evidence.ts'
 /** `baseline`: saved by `migrate baseline`. `after`: saved by `migrate verify`, which compares it with a baseline. */
 export type EvidenceKind = 'baseline' | 'after'
 
-/** The saved evidence of one cluster: `.migrate/<cluster>/baselines/<time>.json`, and `<time>-after.json` of verify. */
-interface Baselines {
-  readonly folder: string
-  /**
-   * Saves the evidence under its start time, with mode 0600, and returns the file's path.
-   * @throws InputError if there is already a file for this time and kind
-   */
-  save(evidence: Evidence, kind: EvidenceKind): Promise<string>
-  /** All files, the oldest first. */
-  all(): Promise<{ file: string; kind: EvidenceKind }[]>
-  /** Path of the newest baseline. null: there is none. */
-  newest(): Promise<string | null>
-}
-
 /** `20261121T131500.123Z.json` or `20261121T131500.123Z-after.json` */
 const kindOf = (name: string): EvidenceKind | null => {
   const [known, after] = /^\d{8}T\d{6}\.\d{3}Z(-after)?\.json$/.exec(name) ?? []
@@ -36,8 +22,10 @@ const kindOf = (name: string): EvidenceKind | null => {
 const nameOf = (ms: number, kind: EvidenceKind) =>
   `${new Date(ms).toISOString().replaceAll(/[-:]/g, '')}${kind === 'after' ? '-after' : ''}.json`
 
-export function openBaselines(stateDir: string, cluster: string): Baselines {
+/** The saved evidence of one cluster: `.migrate/<cluster>/baselines/<time>.json`, and `<time>-after.json` of verify. */
+export function openBaselines(stateDir: string, cluster: string) {
   const folder = join(stateDir, cluster, 'baselines')
+  /** All files, the oldest first. */
   const all = async () => {
     await refuseWritableByOthers(folder)
     const names = (await readdir(folder).catch(nullIfMissing)) ?? []
@@ -48,7 +36,11 @@ export function openBaselines(stateDir: string, cluster: string): Baselines {
   }
   return {
     folder,
-    async save(evidence, kind) {
+    /**
+     * Saves the evidence under its start time, with mode 0600, and returns the file's path.
+     * @throws InputError if there is already a file for this time and kind
+     */
+    async save(evidence: Evidence, kind: EvidenceKind) {
       await makeFolder(folder)
       await refuseWritableByOthers(folder)
       await ignoreInGit(dirname(folder))

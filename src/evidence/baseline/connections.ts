@@ -1,5 +1,7 @@
 import type { Node, Nodes } from '../../access/ssh/node.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
+import { nullIfFailed } from '../../base/errors.ts'
+import { allEnded } from '../../engine/all-ended.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type Attempt, parseAttempts } from '../../traffic/probes/attempts.ts'
 import type { ChosenPair } from '../../traffic/probes/candidates.ts'
@@ -13,19 +15,6 @@ const timeoutMs = 30_000
 const pieceBytes = 4 * 1024 * 1024
 const mostPieces = 32
 
-/** Tries connections on all nodes for a time. It goes on while this machine has no connection, and ends by itself. */
-interface ConnectionWatch {
-  /** Starts it, or tells the nodes where the pods are now. */
-  point(targets: ReadonlyMap<string, readonly Target[]>): Promise<void>
-  /** Attempts since the last call, by the nodes' clocks. If a node does not answer, its attempts come with a later call. */
-  read(): Promise<AttemptsOnNode[]>
-  /**
-   * Ends it after the attempts that have begun, returns what was not read yet, and removes it from the nodes. A second call does
-   * nothing. `problems`: nodes that did not answer.
-   */
-  end(): Promise<{ seen: AttemptsOnNode[]; problems: string[] }>
-}
-
 export interface AttemptsOnNode {
   node: string
   attempts: Attempt[]
@@ -33,7 +22,8 @@ export interface AttemptsOnNode {
   broken: number
 }
 
-export function watchConnections(nodes: Nodes, watch: string, owner: WatchOwner, pace: Pace): ConnectionWatch {
+/** Tries connections on all nodes for a time. It goes on while this machine has no connection, and ends by itself. */
+export function watchConnections(nodes: Nodes, watch: string, owner: WatchOwner, pace: Pace) {
   const offsets = new Map<string, number>()
   const started = new Set<string>()
   let ended = false
@@ -56,7 +46,8 @@ export function watchConnections(nodes: Nodes, watch: string, owner: WatchOwner,
   }
 
   return {
-    async point(targets) {
+    /** Starts it, or tells the nodes where the pods are now. */
+    async point(targets: ReadonlyMap<string, readonly Target[]>) {
       await Promise.all(
         nodes.names.map(async (name) => {
           const list = targets.get(name) ?? []
@@ -69,16 +60,17 @@ export function watchConnections(nodes: Nodes, watch: string, owner: WatchOwner,
       )
     },
 
+    /** Attempts since the last call, by the nodes' clocks. If a node does not answer, its attempts come with a later call. */
     async read() {
-      const results = await Promise.allSettled([...started].map((name) => readOn(nodes.get(name))))
-      return results.flatMap((result) => {
-        if (result.status === 'fulfilled') return [result.value]
-        messageOf(result.reason)
-        return []
-      })
+      const seen = await allEnded([...started].map((name) => readOn(nodes.get(name)).catch(nullIfFailed)))
+      return seen.filter((one) => one !== null)
     },
 
-    async end() {
+    /**
+     * Ends it after the attempts that have begun, returns what was not read yet, and removes it from the nodes. A second call does
+     * nothing. `problems`: nodes that did not answer.
+     */
+    async end(): Promise<{ seen: AttemptsOnNode[]; problems: string[] }> {
       if (ended) return { seen: [], problems: [] }
       ended = true
       const results = await Promise.allSettled(

@@ -1,25 +1,18 @@
 /** The flows of a baseline: recorded while it watches, and read again for a plan. */
+
 import { z } from 'zod'
-import type { KubeApi } from '../../access/kube/api.ts'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import { readKube } from '../../access/kube/read.ts'
-import type { Nodes } from '../../access/ssh/node.ts'
 import { InputError, MigrateError } from '../../base/errors.ts'
-import type { Clock } from '../../engine/model.ts'
 import { openRunStore } from '../../engine/run-store.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { mustAnswer } from '../../model/steps/world.ts'
 import { type Flows, flowsSchema } from '../../traffic/flows/facts.ts'
 import { continued } from '../../traffic/flows/flows.ts'
+import type { Cluster } from '../../traffic/flows/nodes.ts'
 import { glanceAtFlows, readRecording, startRecording } from '../../traffic/flows/recorder.ts'
 import { ifUnreadable, newestBaseline } from './baselines.ts'
 import type { Evidence } from './evidence.ts'
-
-interface Cluster {
-  nodes: Nodes
-  kube: KubeApi
-  clock: Clock
-}
 
 /** For reading the facts before the watch, which takes minutes on slow nodes. */
 const graceMs = 20 * 60_000

@@ -1,4 +1,5 @@
 /** A pair stands for two workloads. When one of its pods ends, so do its attempts, and another pod takes its place. Pure. */
+
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
@@ -6,11 +7,10 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { ChosenPair } from '../../traffic/probes/candidates.ts'
 import { pairId, serviceCalled, uniquePairs } from '../../traffic/probes/pairs.ts'
 import { sourcesOf } from '../../traffic/probes/representatives.ts'
+import { isPod } from '../diagnosis/watched-pairs.ts'
 import type { Series } from './evidence.ts'
 import { workloadOfPod } from './observed/failures.ts'
 import { hasEnded, isInRollout, type PodLife, workloadName } from './observed/pod-lives.ts'
-
-const isPod = (end: string) => !end.includes(':')
 
 export function withoutEnded(facts: Facts, lives: readonly PodLife[]): Facts {
   const ended = new Set(lives.flatMap(({ pod, endedMs }) => (endedMs === null ? [] : pod.uid)))

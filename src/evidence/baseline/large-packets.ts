@@ -1,9 +1,9 @@
 import type { Nodes } from '../../access/ssh/node.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import { onEach } from '../../traffic/flows/nodes.ts'
 import type { ChosenPair } from '../../traffic/probes/candidates.ts'
 import { sendLarge } from '../../traffic/probes/directions.ts'
 import { locate } from '../../traffic/probes/pairs.ts'
-import { messageOf } from './watch-time.ts'
 
 /** Servers see these bytes. So it is one pair for each direction between nodes, and beyond that only web servers, which expect strangers. */
 function chooseForLarge(pairs: readonly ChosenPair[]): ChosenPair[] {
@@ -23,16 +23,11 @@ function chooseForLarge(pairs: readonly ChosenPair[]): ChosenPair[] {
 
 /** The ids of the pairs that lose large packets. Behind a wrong MTU, handshakes and short answers still pass. */
 export async function loseLargePackets(nodes: Nodes, pairs: readonly ChosenPair[], facts: Facts) {
-  const [lost, notMeasured] = [new Set<string>(), [] as string[]]
-  const sending = [...locate(chooseForLarge(pairs), facts)].map(async ([node, all]) => {
-    const targets = all.filter(({ kind }) => kind !== 'wary')
-    try {
-      for (const [id, result] of await sendLarge(nodes, facts, new Map([[node, targets]])))
-        if (result === 'stuck') lost.add(id)
-    } catch (error) {
-      notMeasured.push(`large packets: ${messageOf(error)}`)
-    }
+  const located = locate(chooseForLarge(pairs), facts)
+  const { done, problems } = await onEach([...located.keys()], (node) => {
+    const targets = (located.get(node) ?? []).filter(({ kind }) => kind !== 'wary')
+    return sendLarge(nodes, facts, new Map([[node, targets]]))
   })
-  await Promise.all(sending)
-  return { lost, notMeasured }
+  const lost = done.flatMap((results) => [...results.keys()].filter((id) => results.get(id) === 'stuck'))
+  return { lost: new Set(lost), notMeasured: problems.map((problem) => `large packets: ${problem}`) }
 }

@@ -37,16 +37,15 @@ interface Reading {
 /** Watches what can slow down or break packet handling on a node. Only reads. `problems` lists what could not be read. */
 export async function watchSignals(node: Node, options: WatchSignalsOptions): Promise<NodeSignals> {
   const { clock, signal } = options
-  const problems: string[] = []
+  const problems = new Set<string>()
   const problem = (error: unknown): null => {
-    const message = messageOf(error)
-    if (!problems.includes(message)) problems.push(message)
+    problems.add(messageOf(error))
     return null
   }
   const startedMs = clock.nowMs()
   const untilMs = startedMs + options.durationMs
   const first = await readKubeProxy(node).catch(problem)
-  if (first && first.metrics.length === 0) problems.push(`${node.name}: kube-proxy has no metrics on 127.0.0.1:10249`)
+  if (first && first.metrics.length === 0) problems.add(`${node.name}: kube-proxy has no metrics on 127.0.0.1:10249`)
   let last = first
   const pendingChanges: [number, number][] = []
   const sample = (reading: Reading, atMs: number) => {
@@ -73,7 +72,7 @@ export async function watchSignals(node: Node, options: WatchSignalsOptions): Pr
     options.pods().catch(problem),
   ])
   if (sections && sections.optional('signals.lock-journal') === null)
-    problems.push(`${node.name}: the journal cannot be read`)
+    problems.add(`${node.name}: the journal cannot be read`)
   const pods = read ?? []
   return {
     kubeProxy: first && last && first.metrics.length > 0 ? kubeProxyOf(first, last, pendingChanges) : null,
@@ -83,7 +82,7 @@ export async function watchSignals(node: Node, options: WatchSignalsOptions): Pr
     conntrack: conntrackOf(sections?.optional('signals.conntrack') ?? null),
     cniRestarts: cniRestarts(pods, node.name),
     stuckSandboxes: stuckSandboxes(pods, node.name, clock.nowMs()),
-    problems,
+    problems: [...problems],
   }
 }
 
@@ -138,14 +137,9 @@ function iptablesOf(sections: Sections, writers: Containers['writers'], pods: Po
     const output = sections.optional(`signals.iptables-${where}`)
     const [, version, backend] = /v(\d[\d.]*)(?: \((nf_tables|legacy)\))?/.exec(output ?? '') ?? []
     if (version === undefined) return []
-    return [
-      {
-        where: where === 'k3s' ? 'bundled with K3s' : where,
-        version,
-        // Versions before 1.8 name no backend, and have only the legacy one.
-        backend: backend === 'nf_tables' ? ('nft' as const) : ('legacy' as const),
-      },
-    ]
+    // Versions before 1.8 name no backend, and have only the legacy one.
+    const used = backend === 'nf_tables' ? ('nft' as const) : ('legacy' as const)
+    return { where: where === 'k3s' ? 'bundled with K3s' : where, version, backend: used }
   })
   const containers = writers.map(({ uid, version, program }) => {
     const pod = pods.find((one) => one.uid === uid)

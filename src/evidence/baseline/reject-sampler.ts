@@ -70,7 +70,7 @@ export async function sampleRejects(node: Node, options: SampleRejectsOptions): 
       await pause(clock, Math.min(slice.dueMs - slice.endMs, untilMs - clock.nowMs()), signal)
     } catch (error) {
       if (!(error instanceof UnknownOutcomeError || error instanceof UnreachableError)) {
-        tally.problems.push(messageOf(error))
+        tally.problems.add(messageOf(error))
         break
       }
       await pause(clock, retryMs, signal)
@@ -83,7 +83,7 @@ export async function sampleRejects(node: Node, options: SampleRejectsOptions): 
 
 /** Puts all slices of one node together, and converts times to the operator's clock. */
 class Tally {
-  readonly problems: string[] = []
+  readonly problems = new Set<string>()
   lostMs = 0
   lostWhy = ''
   private before: RejectSample | null = null
@@ -101,7 +101,7 @@ class Tally {
   }
 
   get progress(): RejectProgress {
-    const isUnread = this.samplesMs.length === 0 && this.problems.length > 0
+    const isUnread = this.samplesMs.length === 0 && this.problems.size > 0
     return {
       samples: this.samplesMs.length,
       rejects: isUnread ? null : this.rejects,
@@ -112,10 +112,7 @@ class Tally {
   add(slice: Slice, sentMs: number, answeredMs: number): void {
     const offsetMs = clockOffsetMs(slice, { sentMs, answeredMs })
     for (const sample of parseSamples(slice.samples)) this.addSample(sample, Math.round(sample.atMs - offsetMs))
-    for (const failure of slice.failures) {
-      const text = `${this.node}: the rules could not be read: ${failure}`
-      if (!this.problems.includes(text)) this.problems.push(text)
-    }
+    for (const failure of slice.failures) this.problems.add(`${this.node}: the rules could not be read: ${failure}`)
   }
 
   private addSample(sample: RejectSample, atMs: number): void {

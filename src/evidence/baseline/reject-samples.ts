@@ -71,26 +71,21 @@ function parseState(atMs: number, lines: readonly string[]): RejectSample {
 }
 
 /** What changed since the previous sample. */
-export interface Difference {
-  /** Packets rejected. Those counted between the previous sample and a reset are missing. */
-  increments: readonly PodCount[]
-  /** Whether kube-router has rewritten its chains. */
-  reconciled: boolean
-  gaps: readonly PodGap[]
-}
+export type Difference = ReturnType<typeof difference>
 
 /**
  * Compares a sample with the previous one. null: it is the first, and nothing in it counts yet. A counter belongs to its chain:
  * each sync gives all chains new names and writes the whole table, so a new chain started at
  * zero. A counter that became smaller was reset because another program restored the table.
  */
-export function difference(before: RejectSample | null, sample: RejectSample): Difference {
+export function difference(before: RejectSample | null, sample: RejectSample) {
   const increments = [...sample.counters].flatMap(([key, { address, count }]) => {
     const earlier = before?.counters.get(key)?.count ?? 0
     const added = before === null ? 0 : count >= earlier ? count - earlier : count
     return added > 0 ? [{ address, count: added }] : []
   })
   return {
+    /** Packets rejected. Those counted between the previous sample and a reset are missing. */
     increments,
     reconciled:
       before !== null &&

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { Node } from '../../access/ssh/node.ts'
-import { mustRun, script, scriptWithInput } from '../../access/ssh/run.ts'
+import { mustRun, mustWrite, script, scriptWithInput } from '../../access/ssh/run.ts'
 import { runFolder, stateFolder } from '../../access/ssh/state-folder.ts'
 import { unlessThrown } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
@@ -44,20 +44,13 @@ export async function claimWatch(node: Node, watch: string, owner: WatchOwner): 
 /** Removes everything of a watch whose probe has stopped, with its results. */
 export async function removeWatch(node: Node, watch: string): Promise<void> {
   await forgetProbe(node, watch)
-  await mustRun(node, {
-    ...script('disclaim-watch', disclaimScript, [runFolder(watch)]),
-    mode: 'write',
-    timeoutMs,
-  })
+  await mustWrite(node, script('disclaim-watch', disclaimScript, [runFolder(watch)]), timeoutMs)
 }
 
 /** Removes the watches of processes that were killed, and returns their names. Watches that may still run stay. */
 export async function removeAbandoned(node: Node, self: WatchOwner, nowMs: number): Promise<string[]> {
-  const { stdout } = await mustRun(node, {
-    ...script('list-watches', listScript, [stateFolder]),
-    mode: 'read',
-    timeoutMs,
-  })
+  const command = script('list-watches', listScript, [stateFolder])
+  const { stdout } = await mustRun(node, { ...command, mode: 'read', timeoutMs })
   const abandoned = stdout.split('\n').flatMap((line) => {
     const [name = '', text = ''] = line.split('\t')
     if (!isWatch(name)) return []

@@ -1,4 +1,5 @@
 import { switchesFlannelOff } from '../../cluster/flannel/flags.ts'
+import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
 import { parse, rulesOf, tablesOf, targetOf } from '../../cluster/netfilter/ruleset.ts'
@@ -6,8 +7,8 @@ import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 
 /** Agents get these flags from the servers. If servers differ, the feature is not off. */
-function isOff({ nodes }: Facts, switchesOff: (server: NodeFacts) => boolean): boolean {
-  const servers = Object.values(nodes).filter(({ unit }) => unit.role === 'server')
+function isOff(facts: Facts, switchesOff: (server: NodeFacts) => boolean): boolean {
+  const servers = serversOf(facts)
   return servers.length > 0 && servers.every(switchesOff)
 }
 

@@ -18,20 +18,12 @@ export interface FailuresAndEvents {
   seenAfterMs: number
 }
 
-interface Coincidence {
-  /** Share of the failures that are close to an event, 0 to 1. */
-  failures: number
-  /** Share of the time watched that is close to an event. Chance alone would give the failures this share. */
-  time: number
-  /** undefined: there are too few failures, or events nearly all the time. */
-  holds: boolean | undefined
-}
-
-/** Whether failures happen close to events more often than by chance. */
-export function coincidence(
-  groups: readonly FailuresAndEvents[],
-  watched: Pick<Evidence, 'fromMs' | 'untilMs'>,
-): Coincidence {
+/**
+ * Whether failures happen close to events more often than by chance.
+ * @returns the shares of the `failures` and of the `time` watched that are close to an event. Chance alone would make them equal.
+ *   `holds` undefined: there are too few failures, or events nearly all the time
+ */
+export function coincidence(groups: readonly FailuresAndEvents[], watched: Pick<Evidence, 'fromMs' | 'untilMs'>) {
   const watchedMs = Math.max(1, watched.untilMs - watched.fromMs)
   let [all, close, byChance] = [0, 0, 0]
   for (const { failures, eventsMs, seenAfterMs } of groups) {
@@ -53,18 +45,8 @@ export function coincidence(
 export const reconcileCauses = ({ churn }: Evidence) =>
   churn.filter(({ kind, verb }) => kind !== 'Pod' || verb !== 'modified')
 
-interface CronJobShare {
-  /** `namespace/name` */
-  name: string
-  schedule: string | null
-  /** Pods created and deleted. */
-  changes: number
-  /** Share of all pods created and deleted, 0 to 1. */
-  share: number
-}
-
-/** The CronJobs whose pods were created and deleted, the busiest first. */
-export function cronJobShares({ churn, facts }: Evidence): CronJobShare[] {
+/** The CronJobs whose pods were created and deleted, the busiest first. `share`: of all such `changes`, 0 to 1. */
+export function cronJobShares({ churn, facts }: Evidence) {
   const pods = churn.filter(({ kind, verb }) => kind === 'Pod' && verb !== 'modified')
   const ofCronJobs = pods.filter(({ owner }) => owner?.startsWith('CronJob/'))
   return [...Map.groupBy(ofCronJobs, ({ namespace, owner }) => `${namespace}/${owner?.slice('CronJob/'.length)}`)]

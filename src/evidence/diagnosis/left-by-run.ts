@@ -19,10 +19,11 @@ interface Seen {
   kube: Pick<KubeFacts, 'services' | 'cronJobs' | 'flux'>
 }
 
-const unpublish = JSON.stringify({
+const patch = JSON.stringify({
   metadata: { annotations: { [publishedAnnotation]: null } },
   spec: { publishNotReadyAddresses: null },
 })
+const unpublish = ['--type', 'merge', '-p', patch]
 
 /** The pause of a Deployment's rollout is not among them: the nodes end it within seconds when `migrate` is gone. */
 export function leftByRun({ nodes, kube }: Seen): Left[] {
@@ -43,18 +44,7 @@ export function leftByRun({ nodes, kube }: Seen): Left[] {
         kind: 'unready-published',
         subject: `Service ${namespace}/${name}`,
         detail: `Service ${namespace}/${name} still sends clients to pods that are not ready`,
-        command: readableCommand([
-          'kubectl',
-          '-n',
-          namespace,
-          'patch',
-          'service',
-          name,
-          '--type',
-          'merge',
-          '-p',
-          unpublish,
-        ]),
+        command: readableCommand(['kubectl', '-n', namespace, 'patch', 'service', name, ...unpublish]),
       }),
     )
   const jobs = kube.cronJobs.filter(({ byTest }) => !byTest).map((one) => ({ ...one, kind: 'CronJob' }))

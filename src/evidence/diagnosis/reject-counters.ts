@@ -7,29 +7,17 @@ const beforeMs = 500
 const afterMs = 1_500
 
 /** What kube-router's REJECT counters show for the selected pods of failing pairs. */
-export interface RejectCounters {
-  pods: readonly string[]
-  /** Pods whose node was sampled. Nothing is known about the others. */
-  sampled: readonly string[]
-  /** Packets rejected around the failures, without what is rejected for these pods all the time. */
-  packets: number
-  /** Whether that is more than chance explains. */
-  rise: boolean
-  /** Samples in which a pod's chain was in use and nothing in it could allow a packet. */
-  gaps: number
-  /** Why some pods could not be sampled. */
-  problems: readonly string[]
-}
+export type RejectCounters = ReturnType<typeof rejectCounters>
 
 /**
  * A policy that works rejects packets too: whatever the pods try, and in baselines of an older version the probe's own
  * attempts that policies deny. That happens all the time. So packets rejected while nothing fails count as background.
  * @param failing pairs that should connect
  */
-export function rejectCounters(evidence: Evidence, failing: readonly WatchedPair[]): RejectCounters {
+export function rejectCounters(evidence: Evidence, failing: readonly WatchedPair[]) {
   const nodeOf = new Map(evidence.facts.kube.pods.map(({ namespace, name, node }) => [`${namespace}/${name}`, node]))
   const pods = [...new Set(failing.flatMap(selectedPods))]
-  const found: (Excess & { pod: string; gaps: number })[] = []
+  const found: (ReturnType<typeof excessOf> & { pod: string; gaps: number })[] = []
   const problems: string[] = []
   for (const pod of pods) {
     const samples = evidence.rejects.find(({ node }) => node === nodeOf.get(pod))
@@ -44,11 +32,13 @@ export function rejectCounters(evidence: Evidence, failing: readonly WatchedPair
   const packets = found.reduce((sum, one) => sum + one.packets, 0)
   const expected = found.reduce((sum, one) => sum + one.expected, 0)
   return {
-    pods,
+    /** Pods whose node was sampled. Nothing is known about the others. */
     sampled: found.map(({ pod }) => pod),
+    /** Rejected around the failures, without what is rejected for these pods all the time. */
     packets: Math.max(0, Math.round(packets)),
     // Counts vary by their square root. Three times that happens by chance once in a thousand.
     rise: packets >= Math.max(3, 3 * Math.sqrt(expected)),
+    /** Samples in which a pod's chain was in use and nothing in it could allow a packet. */
     gaps: found.reduce((sum, one) => sum + one.gaps, 0),
     problems,
   }
@@ -56,12 +46,7 @@ export function rejectCounters(evidence: Evidence, failing: readonly WatchedPair
 
 const isOf = (one: { namespace: string; pod: string }, pod: string) => `${one.namespace}/${one.pod}` === pod
 
-interface Excess {
-  packets: number
-  expected: number
-}
-
-function excessOf(evidence: Evidence, samples: RejectSamples, pod: string, failing: readonly WatchedPair[]): Excess {
+function excessOf(evidence: Evidence, samples: RejectSamples, pod: string, failing: readonly WatchedPair[]) {
   const { fromMs, untilMs } = evidence
   const everyMs = (untilMs - fromMs) / samples.samplesMs.length
   const spans = failing

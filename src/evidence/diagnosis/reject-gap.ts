@@ -27,7 +27,6 @@ import {
   isByAddress,
   isInCluster,
   isIntermittent,
-  isPod,
   isSelected,
   perHour,
   perMinute,
@@ -267,6 +266,6 @@ function figuresOf(
 function podsByFailures(pairs: readonly WatchedPair[]): string[] {
   const counts = new Map<string, number>()
   for (const pair of pairs)
-    for (const pod of selectedPods(pair).filter(isPod)) counts.set(pod, (counts.get(pod) ?? 0) + pair.failures.length)
+    for (const pod of selectedPods(pair)) counts.set(pod, (counts.get(pod) ?? 0) + pair.failures.length)
   return [...counts].toSorted(([a, x], [b, y]) => y - x || (a < b ? -1 : 1)).map(([pod]) => pod)
 }

@@ -1,17 +1,8 @@
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { diagnosed, notFound, point, type Rule } from './diagnosis.ts'
 
-interface Clash {
-  node: string
-  port: number
-  /** The tunnel that came second, and is down. */
-  down: string
-  /** The tunnel that has the port. null: none that is up. */
-  holder: string | null
-}
-
-/** A tunnel that is down, and the other one on its port. Two tunnels on one port are never both up. */
-function clashOf({ name, network }: NodeFacts): Clash | null {
+/** A tunnel that came second and is down, and the `holder` of its port if one is up. Two tunnels on one port are never both up. */
+function clashOf({ name, network }: NodeFacts) {
   const tunnels = network.links.filter((link) => link.kind === 'vxlan' && link.vxlanPort !== null)
   if (!tunnels.some((link) => link.name === 'cilium_vxlan')) return null
   for (const down of tunnels.filter((link) => !link.up)) {

@@ -1,6 +1,6 @@
 import type { Evidence, Series } from '../baseline/evidence.ts'
 import { blockLength, blocksOf } from '../statistics/blocks.ts'
-import { type Proportion, proportion, proportionOfBlocks } from '../statistics/intervals.ts'
+import { type Proportion, proportionOfBlocks } from '../statistics/intervals.ts'
 import type { Figure } from './diagnosis.ts'
 
 /** One attempt that failed. */
@@ -108,10 +108,7 @@ const failedInOrder = (pairs: readonly WatchedPair[]): boolean[] =>
 /** Share of attempts that failed. Failures come in bursts that hit many attempts, which widens the interval. */
 export function failureShare(pairs: readonly WatchedPair[]): Proportion {
   const failed = failedInOrder(pairs)
-  const length = blockLength([failed])
-  return length === 1
-    ? proportion(failed.filter(Boolean).length, failed.length)
-    : proportionOfBlocks(blocksOf(failed, length))
+  return proportionOfBlocks(blocksOf(failed, blockLength([failed])))
 }
 
 /** With fewer independent tries than this, the interval would be nearly 0 to 100 % and is left out. */
@@ -141,4 +138,4 @@ export const perHour = (what: string, count: number, watchedMs: number): Figure 
   unit: '/h',
 })
 
-const tenths = (value: number) => Math.round(value * 10) / 10
+export const tenths = (value: number) => Math.round(value * 10) / 10

@@ -8,7 +8,7 @@ import type { Clock, Operation } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { mustAnswer, type World } from '../../model/steps/world.ts'
 import { talkingPairs } from '../../traffic/flows/talking.ts'
-import { type Attempt, parseAttempts } from '../../traffic/probes/attempts.ts'
+import { parseAttempts } from '../../traffic/probes/attempts.ts'
 import { choosePairs } from '../../traffic/probes/choose-pairs.ts'
 import { collectProbe, forgetProbe, probeContinuously, runPace } from '../../traffic/probes/continuous.ts'
 import { locate, type Pair, pairId, pairSchema } from '../../traffic/probes/pairs.ts'
@@ -183,18 +183,12 @@ export function outageProbe(options: OutageProbeOptions) {
     },
 
     /** The results, after `stop`. */
-    attempts: (runId: string): Promise<RecordedAttempts> => readRecordedAttempts(folder(runId)),
+    attempts: (runId: string) => readRecordedAttempts(folder(runId)),
   }
 }
 
-interface RecordedAttempts {
-  attempts: Attempt[]
-  /** Unreadable lines, which remain after a power cut. */
-  broken: number
-}
-
-/** Reads the results of a run's probe from `runs/<id>/probe`. Attempts that were saved twice count once. */
-export async function readRecordedAttempts(folder: string): Promise<RecordedAttempts> {
+/** Reads the results of a run's probe from `runs/<id>/probe`. Attempts that were saved twice count once. `broken`: as of `parseAttempts`. */
+export async function readRecordedAttempts(folder: string) {
   const names = ((await readdir(folder).catch(nullIfMissing)) ?? []).filter((name) => name.endsWith('.tsv')).sort()
   const parsed = await Promise.all(names.map(async (name) => parseAttempts(await readFile(join(folder, name), 'utf8'))))
   const attempts = new Map(parsed.flatMap((one) => one.attempts).map((one) => [`${one.id} ${one.atMs}`, one]))

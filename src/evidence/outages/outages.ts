@@ -21,12 +21,6 @@ export interface Outage {
   outcomes: AttemptClass[]
 }
 
-/** A time in which a pair was not measured, because its source did not exist or the node was off. */
-interface Unmeasured {
-  startMs: number
-  endMs: number
-}
-
 export interface PairOutages {
   id: string
   attempts: number
@@ -35,7 +29,8 @@ export interface PairOutages {
   outages: Outage[]
   longestMs: number
   totalMs: number
-  unmeasured: Unmeasured[]
+  /** Times in which its source did not exist, or the node was off. */
+  unmeasured: { startMs: number; endMs: number }[]
 }
 
 /**
@@ -46,15 +41,9 @@ export function outagesOf(
   attempts: readonly Attempt[],
   silentFromMs: (id: string) => number | null = () => null,
 ): PairOutages[] {
-  const byPair = Map.groupBy(attempts.map(nodeReached), (attempt) => attempt.id)
-  return [...byPair]
-    .map(([id, list]) =>
-      ofPair(
-        id,
-        list.toSorted((a, b) => a.atMs - b.atMs),
-        silentFromMs(id),
-      ),
-    )
+  const inOrder = attempts.map(nodeReached).toSorted((a, b) => a.atMs - b.atMs)
+  return [...Map.groupBy(inOrder, ({ id }) => id)]
+    .map(([id, list]) => ofPair(id, list, silentFromMs(id)))
     .toSorted((a, b) => (a.id < b.id ? -1 : 1))
 }
 
@@ -124,7 +113,7 @@ function outage(before: Attempt, failed: readonly Attempt[], after: Attempt | un
   }
 }
 
-function gaps(list: readonly Attempt[], untilMs: number): Unmeasured[] {
+function gaps(list: readonly Attempt[], untilMs: number): PairOutages['unmeasured'] {
   const times = [...list.map((attempt) => attempt.atMs), untilMs]
   return times.flatMap((atMs, index) => {
     const before = times[index - 1]
@@ -132,16 +121,7 @@ function gaps(list: readonly Attempt[], untilMs: number): Unmeasured[] {
   })
 }
 
-interface OutageSummary {
-  pairs: number
-  /** Pairs that worked at first. */
-  working: number
-  interrupted: number
-  /** The longest single outage of any pair. */
-  longestMs: number
-}
-
-export function summarize(pairs: readonly PairOutages[]): OutageSummary {
+export function summarize(pairs: readonly PairOutages[]) {
   const working = pairs.filter((pair) => pair.workedAtFirst)
   return {
     pairs: pairs.length,
@@ -151,22 +131,11 @@ export function summarize(pairs: readonly PairOutages[]): OutageSummary {
   }
 }
 
-/** How long a pod could not be reached by at least one source. */
-export interface PodOutage {
-  /** `namespace/pod` */
-  pod: string
-  totalMs: number
-  longestMs: number
-  failedAttempts: number
-  /** Whether all sources reached it again. */
-  isBack: boolean
-}
-
 /** Of a pair whose destination is a pod: `source>namespace/pod:port`. */
 export const podCalledBy = (id: string): string | null => /^[^>]*>([^/:]+\/[^/:]+):\d+$/.exec(id)?.[1] ?? null
 
 /** The outage of each pod that is the destination of a pair, the longest first. Includes pods without an outage. */
-export function podOutages(pairs: readonly PairOutages[]): PodOutage[] {
+export function podOutages(pairs: readonly PairOutages[]) {
   const byPod = Map.groupBy(pairs, ({ id }) => podCalledBy(id))
   return [...byPod]
     .flatMap(([pod, list]) =>
@@ -175,7 +144,8 @@ export function podOutages(pairs: readonly PairOutages[]): PodOutage[] {
     .toSorted((a, b) => b.totalMs - a.totalMs || (a.pod < b.pod ? -1 : 1))
 }
 
-function ofPod(pod: string, pairs: readonly PairOutages[]): PodOutage {
+/** How long a pod could not be reached by at least one source. `isBack`: all sources reached it again. */
+function ofPod(pod: string, pairs: readonly PairOutages[]) {
   const outages = pairs.flatMap((pair) => pair.outages)
   const spans = joined(outages.map(({ startMs, lengthMs }) => [startMs, startMs + lengthMs] as const))
   const lengths = spans.map(([fromMs, untilMs]) => untilMs - fromMs)

@@ -1,18 +1,16 @@
-import { bind, CLUSTER } from '../../engine/model.ts'
+import { bind } from '../../engine/model.ts'
 import type { StepTable } from '../../model/steps/declare.ts'
-import { type ChangeBody, minutes } from '../../model/steps/step.ts'
+import { type ChangeBody, minutes, onCluster } from '../../model/steps/step.ts'
 import { probeFamilies } from '../../traffic/judge/paths.ts'
 import { measuring } from './outage-probe.ts'
 
 const measure: ChangeBody = {
-  kind: 'change',
+  ...onCluster,
   title: 'Probe chosen pairs of pods until the end',
   why: 'The run measures for how long each probed pod is unreachable.',
   operation: bind(measuring, () => ({ running: true })),
   undoNeeds: 'all-nodes',
   undoWhileDown: 'waits',
-  targets: () => [CLUSTER],
-  order: 'serial',
   risk: 'a few new connections a second to pods, host ports and kubelets',
   timeoutMs: minutes(1),
   skippable: 'no other step needs this one, but interruptions are then not measured',

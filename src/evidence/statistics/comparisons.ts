@@ -1,18 +1,9 @@
 import { combinationln } from 'jstat'
 import { blockLength, blocksOf, equalBlocks, longestRun, sum } from './blocks.ts'
-import { bothProportions, type Proportion } from './intervals.ts'
+import { bothProportions } from './intervals.ts'
 
 /** More blocks take too long to compute. Longer blocks cost little precision. */
 const mostBlocks = 200
-
-interface SharesCompared {
-  before: Proportion
-  after: Proportion
-  /** Probability of a difference this large if nothing had changed. Two-sided. */
-  p: number
-  /** `exact`: Fisher's test, for independent attempts. `blocks`: hits come in bursts. */
-  test: 'exact' | 'blocks'
-}
 
 /** A series that only hits is a lasting state if no burst of the other series lasted a third as long. */
 const stateOverRun = 3
@@ -20,8 +11,9 @@ const stateOverRun = 3
 /**
  * Whether the share of hits changed between two series of tries. Tries half a second apart are not independent: what breaks
  * one breaks the next. So if there are two hits in a row, blocks are compared that are longer than the bursts.
+ * @returns `p`: of a difference this large if nothing had changed, two-sided. `test`: `exact` is Fisher's, for independent attempts
  */
-export function compareShares(before: readonly boolean[], after: readonly boolean[]): SharesCompared {
+export function compareShares(before: readonly boolean[], after: readonly boolean[]) {
   const all = before.length + after.length
   const independent = stateLength(before, after) ?? stateLength(after, before) ?? blockLength([before, after])
   const length = independent === 1 ? 1 : Math.max(independent, Math.ceil(all / mostBlocks))
@@ -46,18 +38,12 @@ function stateLength(series: readonly boolean[], other: readonly boolean[]): num
   return longest * stateOverRun <= series.length ? Math.max(1, longest) : null
 }
 
-interface CountsCompared {
-  /** How many parts were taken together, because events come in bursts. */
-  length: number
-  /** Probability of a difference this large if nothing had changed. Two-sided. */
-  p: number
-}
-
 /**
  * Whether the number of events in equal parts of time changed between two periods. It compares blocks that are longer than
  * the bursts. A part with more events than the mean belongs to a burst.
+ * @returns `length`: how many parts were taken together. `p`: as of `compareShares`
  */
-export function compareCounts(before: readonly number[], after: readonly number[]): CountsCompared {
+export function compareCounts(before: readonly number[], after: readonly number[]) {
   if (before.length === 0 || after.length === 0) return { length: 1, p: 1 }
   const hits = [before, after].map((counts) => counts.map((count) => count > sum(counts) / counts.length))
   const shorter = Math.min(before.length, after.length)

@@ -1,20 +1,12 @@
 import { namespace } from './manifests.ts'
 
-interface Alert {
-  alert: string
-  expr: string
-  for?: string
-  labels: { severity: 'warning' }
-  annotations: { summary: string; description: string }
-}
-
 const warning = { severity: 'warning' } as const
 
 /**
  * All are about one node, which Prometheus names in the label `instance`. Where an alert looks back for a day, it ignores the other
  * labels: with kube-prometheus-stack, the pod of node_exporter is one, and it may be another since.
  */
-export const alerts: readonly Alert[] = [
+export const alerts = [
   {
     alert: 'KubeRouterRefusesAllowedPackets',
     expr: `increase(cni_migrate_refused_packets_total{workload="${namespace}/connections"}[1h]) > 0`,

@@ -1,23 +1,8 @@
-interface Query {
-  expr: string
-  /** How a line is called. */
-  legend: string
-}
-
-interface Panel {
-  title: string
-  /** Shown at the panel's corner. */
-  description: string
-  /** Grafana's name of the unit. */
-  unit: 'short' | 'percentunit' | 's'
-  queries: readonly Query[]
-}
-
 const rate = (metric: string, by = 'instance') => `sum by (${by}) (rate(${metric}[$__rate_interval]))`
 const perHour = (metric: string, by?: string) => `${rate(metric, by)} * 3600`
 
-/** The first four show the problem and its end, the other two how comparable both times are. */
-export const panels: readonly Panel[] = [
+/** The first four show the problem and its end, the other two how comparable both times are. Units have Grafana's names. */
+export const panels = [
   {
     title: 'New connections that fail',
     description:

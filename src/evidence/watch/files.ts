@@ -3,13 +3,6 @@ import { alertGroups } from './alerts.ts'
 import { dashboard } from './dashboard.ts'
 import { namespace, watchManifests } from './manifests.ts'
 
-interface WatchFile {
-  name: string
-  text: string
-  /** Whom it is for. */
-  reader: string
-}
-
 const yaml = (comment: string, ...documents: object[]): string =>
   `# ${comment}\n${documents.map(yamlText).join('---\n')}`
 
@@ -31,8 +24,8 @@ const stackObjects = () => [
 
 const json = (value: object): string => `${JSON.stringify(value, null, 2)}\n`
 
-/** All that shows a cluster's network in Prometheus and Grafana, for weeks before and after a move. */
-export const watchFiles = (): WatchFile[] => [
+/** All that shows a cluster's network in Prometheus and Grafana, for weeks before and after a move. `reader`: whom a file is for. */
+export const watchFiles = () => [
   {
     name: 'watch.yaml',
     text: yaml("Measures each node's network, for node_exporter. docs/watch.md", ...watchManifests()),

@@ -9,7 +9,7 @@ import { dateAndTime } from '../times.ts'
 import { ruleRows } from '../verify-text.ts'
 import { figure, isNarrow, type Picture } from './figure.ts'
 import { html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
-import type { Measured, ReportData } from './report-data.ts'
+import type { ReportData } from './report-data.ts'
 import { roundStep } from './time-axis.ts'
 
 /** The highest number of bars for one measurement. */
@@ -19,17 +19,11 @@ const panelHeight = 120
 /** Packets that kube-router refused, before and after, and the times of its syncs. */
 export function rejectSection(data: ReportData): Markup {
   const { baseline, verification, comparison, before, after } = data
-  const timeOf = (when: 'before' | 'after', one: Measured | null): MeasuredTime[] =>
-    one === null
-      ? []
-      : [
-          {
-            when,
-            evidence: one.evidence,
-            rate: comparison?.rejects?.[when] ?? refusalRate(one.evidence, incrementsOf(one.evidence)),
-          },
-        ]
-  const measured = [...timeOf('before', baseline), ...timeOf('after', verification)]
+  const measured = (['before', 'after'] as const).flatMap((when): MeasuredTime | [] => {
+    const { evidence } = (when === 'before' ? baseline : verification) ?? {}
+    if (evidence === undefined) return []
+    return { when, evidence, rate: comparison?.rejects?.[when] ?? refusalRate(evidence, incrementsOf(evidence)) }
+  })
   const lacking = (when: string, how: string, command: string) =>
     notMeasured(`Refused packets were not measured ${when} this run.`, how, `migrate ${command} --duration 10m`)
   return html`<section id="rejects"><h2>Refused packets</h2>

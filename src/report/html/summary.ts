@@ -152,12 +152,10 @@ function kept(data: ReportData, doubt: string | null): KeyFigure {
 
 /** Only what was measured. The sections below say how to measure the rest. */
 function compared({ comparison }: ReportData): KeyFigure[] {
-  const figure = <T>(name: string, one: Compared<T> | null | undefined, shown: (value: T) => string): KeyFigure[] => {
-    if (!one) return []
-    return [
-      { name, value: `${shown(one.before)} → ${shown(one.after)}`, note: `before → after: ${changes[one.change]}` },
-    ]
-  }
+  const figure = <T>(name: string, one: Compared<T> | null | undefined, shown: (value: T) => string): KeyFigure[] =>
+    one
+      ? [{ name, value: `${shown(one.before)} → ${shown(one.after)}`, note: `before → after: ${changes[one.change]}` }]
+      : []
   return [
     ...figure('Attempts that failed', comparison?.failures, ({ share }) => `${digits(100 * share)} %`),
     ...figure('Refused packets per hour', comparison?.rejects, ({ perHour }) => digits(perHour)),

@@ -5,13 +5,7 @@ import type { Pause, RunHistory } from '../run-history.ts'
 import { isNarrow } from './figure.ts'
 
 /** Positions of times in a picture of a run. Long pauses are shortened, to leave room for the rest. */
-interface TimeAxis {
-  /** From 0 to `length`. Times outside are moved to the ends. */
-  at(ms: number): number
-  length: number
-  /** Times in UTC below the axis. */
-  ticks: readonly { at: number; label: string }[]
-}
+type TimeAxis = ReturnType<typeof timeAxis>
 
 interface Span {
   fromMs: number
@@ -32,12 +26,13 @@ export const roundStep = (lengthMs: number, most: number): number =>
  * @param pauses in order, not overlapping, within the whole
  * @param tickCount highest number of ticks
  */
-export function timeAxis(whole: Span, pauses: readonly Span[], tickCount: number): TimeAxis {
+export function timeAxis(whole: Span, pauses: readonly Span[], tickCount: number) {
   const lengthOf = ({ fromMs, untilMs }: Span) => untilMs - fromMs
   const active = Math.max(1000, lengthOf(whole) - pauses.reduce((sum, pause) => sum + lengthOf(pause), 0))
   const cut = pauses.filter((pause) => lengthOf(pause) > active * longPauseShare)
   const left = active * pauseShare
 
+  /** From 0 to `length`. Times outside are moved to the ends. */
   const at = (ms: number): number => {
     const time = Math.min(Math.max(ms, whole.fromMs), whole.untilMs)
     const saved = cut.reduce((sum, pause) => {
@@ -65,18 +60,15 @@ export function timeAxis(whole: Span, pauses: readonly Span[], tickCount: number
 }
 
 function spansBetween(whole: Span, cut: readonly Span[]): Span[] {
-  const edges = [whole.fromMs, ...cut.flatMap(({ fromMs, untilMs }) => [fromMs, untilMs]), whole.untilMs]
-  return Array.from({ length: edges.length / 2 }, (_, index) => ({
-    fromMs: edges[2 * index] ?? whole.fromMs,
-    untilMs: edges[2 * index + 1] ?? whole.untilMs,
-  }))
+  const starts = [whole.fromMs, ...cut.map(({ untilMs }) => untilMs)]
+  return starts.map((fromMs, index) => ({ fromMs, untilMs: cut[index]?.fromMs ?? whole.untilMs }))
 }
 
 const clock = (ms: number, stepMs: number) => new Date(ms).toISOString().slice(11, stepMs < 60_000 ? 19 : 16)
 
 /** The same time is at the same position in all pictures with the same width and margins. */
 export function axisOf(history: RunHistory, width: number): TimeAxis {
-  return timeAxis({ fromMs: history.fromMs, untilMs: history.untilMs }, history.pauses, isNarrow(width) ? 4 : 8)
+  return timeAxis(history, history.pauses, isNarrow(width) ? 4 : 8)
 }
 
 /** Options for Plot's scale. */

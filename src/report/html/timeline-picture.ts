@@ -2,6 +2,7 @@ import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
 import { visible } from '../../base/visible.ts'
 import type { Plan } from '../../engine/model.ts'
+import { titleOf } from '../journal-text.ts'
 import type { Interruption } from '../outages.ts'
 import type { RunHistory, TaskEnd } from '../run-history.ts'
 import { isNarrow, type Picture, shortened } from './figure.ts'
@@ -56,7 +57,6 @@ export function timelinePicture({ plan, history, targets, bands, away }: Timelin
     return { x1, x2: Math.max(x2, x1 + leastPixels * msPerPixel) }
   }
   const stepOf = new Map(plan.steps.map((step) => [step.stepId, step]))
-  const titleOf = (stepId: string) => stepOf.get(stepId)?.title ?? stepId
 
   const phases = bands.map((band) => {
     const { x1, x2 } = place(axis, band.startMs, band.endMs)
@@ -71,14 +71,14 @@ export function timelinePicture({ plan, history, targets, bands, away }: Timelin
     .map(({ stepId, startMs, endMs }) => ({
       row: 'checks',
       ...bar(startMs, endMs),
-      title: visible(`${titleOf(stepId)}: ${duration(endMs - startMs)}`),
+      title: visible(`${titleOf(plan, stepId)}: ${duration(endMs - startMs)}`),
     }))
   const tasks = history.tasks.map(({ stepId, target, end, startMs, endMs, error }) => ({
     row: target,
     ...bar(startMs, endMs),
     colour: ends[end].colour,
     title: visible(
-      `${target}: ${titleOf(stepId)}: ${ends[end].name}, ${duration(endMs - startMs)}${error === null ? '' : `: ${error}`}`,
+      `${target}: ${titleOf(plan, stepId)}: ${ends[end].name}, ${duration(endMs - startMs)}${error === null ? '' : `: ${error}`}`,
     ),
   }))
   const interrupted = away.map((one) => ({

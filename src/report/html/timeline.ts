@@ -2,7 +2,7 @@ import { duration } from '../../base/duration.ts'
 import { CLUSTER, type Plan } from '../../engine/model.ts'
 import type { JournalEntry } from '../../engine/records.ts'
 import type { RunData } from '../interrupted.ts'
-import { notableText } from '../journal-text.ts'
+import { notableText, titleOf } from '../journal-text.ts'
 import { stepOutages } from '../outages.ts'
 import { rollbackTitle } from '../plan-summary.ts'
 import { activeMs, type RunHistory, runHistory, type TaskEnd } from '../run-history.ts'
@@ -85,17 +85,16 @@ function historyText({ history, targets }: Timeline): string {
 }
 
 function stepTable(plan: Plan, { steps, tasks, fromMs }: RunHistory): Markup {
-  const titleOf = (id: string) => plan.steps.find(({ stepId }) => stepId === id)?.title ?? id
   const forward = steps.map((one) => ({
     ...one,
-    what: titleOf(one.stepId),
+    what: titleOf(plan, one.stepId),
     end: one.end === 'open' ? 'no checkpoint reached' : one.end,
   }))
   const back = tasks
     .filter(({ end }) => end === 'undone' || end === 'undo-failed')
     .map((one) => ({
       ...one,
-      what: `Rollback on ${one.target}: ${rollbackTitle({ title: titleOf(one.stepId) })}`,
+      what: `Rollback on ${one.target}: ${rollbackTitle({ title: titleOf(plan, one.stepId) })}`,
       end: ends[one.end].name,
     }))
   return htmlTable(

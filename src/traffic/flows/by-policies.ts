@@ -21,6 +21,7 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
+import { serviceOfPod } from '../probes/path-ends.ts'
 import type { FlowEnd, RecordedFlow } from './facts.ts'
 
 /** A recording keeps what an application did before, and conntrack does for two minutes. */
@@ -109,12 +110,7 @@ function translator(
     return addresses.map((address) => ({ name, address, addresses: [address, ...usual] }))
   })
   const proxies = new Map(
-    kube.pods
-      .filter((pod) => isAlive(pod) && isOfServiceLb(pod))
-      .map((pod) => [
-        ['svcnamespace', 'svcname'].map((key) => pod.labels[`svccontroller.k3s.cattle.io/${key}`]).join('/'),
-        pod,
-      ]),
+    kube.pods.filter((pod) => isAlive(pod) && isOfServiceLb(pod)).map((pod) => [serviceOfPod(pod), pod]),
   )
 
   /** The recorder takes a further address of a node for another machine. For the pods of that node, Cilium takes it for the node. */

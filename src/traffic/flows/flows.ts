@@ -116,16 +116,8 @@ export function merged(all: readonly RecordedFlow[]): RecordedFlow[] {
   const flows = new Map<string, RecordedFlow>()
   for (const flow of all) {
     const { answered, via, service, front, masqueraded, callsOwnNode } = flow
-    const key = [
-      Number(!answered),
-      flowName(flow),
-      via,
-      service,
-      masqueraded,
-      callsOwnNode,
-      front?.address,
-      front?.port,
-    ].join(' ')
+    const way = [via, service, masqueraded, callsOwnNode, front?.address, front?.port]
+    const key = [Number(!answered), flowName(flow), ...way].join(' ')
     const { firstMs, lastMs } = flows.get(key) ?? flow
     flows.set(key, { ...flow, firstMs: Math.min(firstMs, flow.firstMs), lastMs: Math.max(lastMs, flow.lastMs) })
   }

@@ -94,12 +94,11 @@ function byPodRange({ client, server }: RecordedFlow, { facts, inventory }: Plan
   const taken = [client, server].find(
     ({ kind, name }) => kind === 'network' && (isInCidr(name, move.podCidr) || isInCidr(move.podCidr, name)),
   )
-  return taken === undefined
-    ? null
-    : {
-        why: `Cilium's pod range ${move.podCidr} overlaps ${taken.name}`,
-        fix: 'set another cilium.podCidr in the inventory',
-      }
+  if (taken === undefined) return null
+  return {
+    why: `Cilium's pod range ${move.podCidr} overlaps ${taken.name}`,
+    fix: 'set another cilium.podCidr in the inventory',
+  }
 }
 
 /** Pods of one node can route through each other over the bridge, and the node has no route that shows it. */

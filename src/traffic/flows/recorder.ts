@@ -26,10 +26,8 @@ export async function startRecording(
 ): Promise<{ recording: string[]; problems: string[] }> {
   const { done, problems } = await onEach(cluster.nodes.names, async (node) => {
     const request = { naming: namingOf(kube, node), forMs, keptMs: isKept ? keptMs : 0 }
-    return {
-      node,
-      hasFlannel: (await askFlows(cluster.nodes.get(node), 'record-flows', request, writing)).isFlannelAlone,
-    }
+    const { isFlannelAlone } = await askFlows(cluster.nodes.get(node), 'record-flows', request, writing)
+    return { node, hasFlannel: isFlannelAlone }
   })
   const recording = done.filter(({ hasFlannel }) => hasFlannel).map(({ node }) => node)
   const others = done.filter(({ hasFlannel }) => !hasFlannel).map(({ node }) => `${node} does not run flannel alone`)

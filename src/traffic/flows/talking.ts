@@ -3,7 +3,7 @@
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { type Path, pair, pairId } from '../probes/pairs.ts'
+import { type Path, pair, uniquePairs } from '../probes/pairs.ts'
 import { listenersOf, sourcesOf } from '../probes/representatives.ts'
 
 /** To pods, and as many to Services. A run probes each of them twice a second. */
@@ -21,8 +21,7 @@ export function talkingPairs(facts: Facts): Path[] {
       ? pair(namespacedName(from), `service:${service}`, front.port)
       : pair(namespacedName(from), namespacedName(to), port)
   })
-  const distinct = [...new Map(pairs.map((one) => [pairId(one), one])).values()]
-  return [...Map.groupBy(distinct, ({ to }) => to.startsWith('service:')).values()].flatMap((kind) =>
+  return [...Map.groupBy(uniquePairs(pairs), ({ to }) => to.startsWith('service:')).values()].flatMap((kind) =>
     kind.slice(0, most),
   )
 }

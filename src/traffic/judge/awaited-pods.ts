@@ -1,5 +1,6 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { hasEnded } from '../../cluster/pods/readiness.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
@@ -11,8 +12,7 @@ import type { Judged } from './judge.ts'
 import { allPairsTried, isMissing } from './pair-findings.ts'
 import { orAccept } from './wording.ts'
 
-const isLeaving = (pod: KubePod): boolean =>
-  pod.terminating === true || isShortLived(pod) || pod.phase === 'Succeeded' || pod.phase === 'Failed'
+const isLeaving = (pod: KubePod): boolean => pod.terminating === true || isShortLived(pod) || hasEnded(pod)
 
 /**
  * Blocks while a recorded pair or traffic path is not tried, and one of its pods is expected back: it was ready, and still exists.

@@ -11,7 +11,7 @@ import type { Explain } from './known-causes.ts'
 import { pairsKept } from './pair-findings.ts'
 import { countOf, pathLines, pathsText } from './path-text.ts'
 import { checkOf, seeDrops, whereToLook } from './subjects.ts'
-import { orAccept } from './wording.ts'
+import { ifAny, orAccept } from './wording.ts'
 
 const tunnelOpen = about('tunnel-open', "the nodes receive each other's packets at the port of Cilium's tunnel")
 const nodesConnected = about('nodes-connected', 'pods reach the pods of every other node')
@@ -82,16 +82,11 @@ function findingOf({ what, names, cause, paths: all }: Group, now: Facts): Findi
       return [nodeCarries.on(name).blocks(`The pods of ${name} are cut off. ${lost}`, agentLog)]
     case 'all':
       return [nodeCarries.blocks(`The pods of several nodes are cut off. ${lost}`, agentLog)]
-    default:
-      if (name === 'new-pod')
-        return [
-          check.harms(
-            paths.map((one) => one.name),
-            pathsText(paths),
-            look,
-          ),
-        ]
+    default: {
+      const accepts = paths.map((one) => one.name)
+      if (name === 'new-pod') return [check.harms(accepts, pathsText(paths), look)]
       return says(name === 'egress' ? 'Pods no longer reach these machines, although the nodes do. ' : '')
+    }
   }
 }
 
@@ -102,15 +97,12 @@ export function brokenFindings(
   inProgress: (paths: readonly Judged[]) => string | undefined,
 ): Finding[] {
   const { groups, rest } = groupsOf(judged, now, explain)
-  const others =
-    rest.length === 0
-      ? []
-      : [
-          pairsKept.blocks(
-            `For other reasons, ${countOf(rest)}: ${pathsText(rest)}`,
-            'repair the others first, and test again: migrate verify',
-          ),
-        ]
+  const others = ifAny(rest, () =>
+    pairsKept.blocks(
+      `For other reasons, ${countOf(rest)}: ${pathsText(rest)}`,
+      'repair the others first, and test again: migrate verify',
+    ),
+  )
   return [
     ...groups.flatMap((group) => awaiting(inProgress(group.paths), findingOf(group, now))),
     ...awaiting(inProgress(rest), others),

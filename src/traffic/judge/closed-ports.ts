@@ -18,8 +18,7 @@ function ruleFinder(facts: Facts): (served: ServedPort, node: NodeFacts) => bool
   const datapath = flannelDatapath(facts)
   const firewalls = new Map<NodeFacts, Firewall>()
   return (served, node) => {
-    const firewall = firewalls.get(node) ?? firewallOf(node)
-    firewalls.set(node, firewall)
+    const firewall = firewalls.getOrInsertComputed(node, firewallOf)
     return (
       closesAnything(firewall) &&
       sidesOf(facts, node, datapath.podRanges).some(

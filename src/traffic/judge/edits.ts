@@ -84,20 +84,14 @@ function ofEgress(path: Tried<'egress'>, before: Facts, now: Facts): Edit | null
   return wasEnforced && wasForbidden && whyForbidden(path, now) !== null ? { reason: 'forbidden' } : null
 }
 
-export interface Editor {
-  /** Its name in `flows.accept`. */
-  nameOf(path: Tried, should: Should): string
-  /** For a path that is not as its record. null: nothing has changed about it. */
-  editOf(path: Tried, should: Should): Edit | null
-}
-
-export function editorOf(before: Facts, now: Facts): Editor {
+export function editorOf(before: Facts, now: Facts) {
   const [intentions, moves] = [intentionsOf(before, now), movesOf(before, now)]
   const byOwner = (why: string | null): Edit | null => (why === null ? null : { reason: 'owner', why })
   const ifNoWitness = (path: Tried): Edit | null =>
     path.sort === 'pair' && !(isWitness(before, path) && isWitness(now, path)) ? { reason: 'no-witness' } : null
 
-  const nameOf: Editor['nameOf'] = (path, should) =>
+  /** Its name in `flows.accept`. */
+  const nameOf = (path: Tried, should: Should): string =>
     should === 'stay closed' && (path.sort === 'firewalled' || path.sort === 'north-south') && path.from === outside
       ? openingName(now, { address: path.address ?? '', port: path.port, protocol: 'tcp' })
       : intentions.nameOf(path)
@@ -141,7 +135,8 @@ export function editorOf(before: Facts, now: Facts): Editor {
 
   return {
     nameOf,
-    editOf(path, should) {
+    /** For a path that is not as its record. null: nothing has changed about it. */
+    editOf(path: Tried, should: Should): Edit | null {
       if (path.result === 'answers') return ifNoWitness(path) ?? ofOpened(path)
       const moved =
         movedAway(path, moves, before) ?? (path.sort === 'pair' ? clientMovedAway(path, moves, before) : null)

@@ -7,6 +7,7 @@ import { about, firstFew } from '../../model/steps/finding.ts'
 import { flowCounts, isFailing, type JudgedFlow, type JudgedFlows } from './flows.ts'
 import { nextAttempt } from './in-progress.ts'
 import { isBroken, type Judged, ofSort } from './judge.ts'
+import { ifAny } from './wording.ts'
 
 /** A pod's owner can make thousands. */
 const mostFindings = 20
@@ -68,20 +69,18 @@ export function flowFindings(judged: readonly Judged[], all: JudgedFlows, waits:
   return [
     ...dropped.toSorted((a, b) => Number(isBlocking(b)) - Number(isBlocking(a))).slice(0, mostFindings),
     ...(rest > 0 ? [flowsHold.warns(`${rest} more flows are dropped`, 'to see all of them: migrate report')] : []),
-    ...(unwell.length > 0
-      ? [flowsHold.warns(`since the switch to Cilium, ${firstFew(unwell)}`, 'read the logs of these pods')]
-      : []),
-    ...(crowded.length > 0
-      ? [
-          flowsHold.warns(
-            `${firstFew(crowded)} saw too many flows that are not in the baseline, as after a port scan. Drops of flows that were not recorded before the move may be missing here`,
-            'see docs/flows.md#limits',
-          ),
-        ]
-      : []),
-    ...(leftOut.length > 0
-      ? [flowsHold.unsure(`some dropped flows may be missing here: ${firstFew(leftOut)}`, 'see docs/flows.md#limits')]
-      : []),
+    ...ifAny(unwell, () =>
+      flowsHold.warns(`since the switch to Cilium, ${firstFew(unwell)}`, 'read the logs of these pods'),
+    ),
+    ...ifAny(crowded, () =>
+      flowsHold.warns(
+        `${firstFew(crowded)} saw too many flows that are not in the baseline, as after a port scan. Drops of flows that were not recorded before the move may be missing here`,
+        'see docs/flows.md#limits',
+      ),
+    ),
+    ...ifAny(leftOut, () =>
+      flowsHold.unsure(`some dropped flows may be missing here: ${firstFew(leftOut)}`, 'see docs/flows.md#limits'),
+    ),
     ...(isFine ? [flowsHold.fine(flowCounts(all))] : []),
   ]
 }

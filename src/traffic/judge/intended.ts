@@ -14,18 +14,6 @@ import { destinationOf } from '../probes/pairs.ts'
 import { type AnyPath, hopsOf, legsOf, protocolOf } from '../probes/path-ends.ts'
 import { isDns } from '../probes/representatives.ts'
 
-export interface Intentions {
-  /** As `flows.accept` takes it: `outside -> shop/web:30080/tcp` */
-  nameOf(path: AnyPath): string
-  /** Whether `flows.accept` has its name, or that of its flow, which ends behind the Service. */
-  isLossAccepted(path: AnyPath): boolean
-  /** null: nothing shows that it is meant to fail. */
-  whyClosed(path: AnyPath): string | null
-  /** Whether a changed policy of Cilium's own kinds may let it through. */
-  mayBeOpened(path: AnyPath): boolean
-  hasNewClient(path: AnyPath): boolean
-}
-
 function endName(end: string): string {
   const [namespace = '', name] = end.split('/')
   return end.startsWith('node:') ? 'nodes' : name === undefined ? end : flowNameOf({ namespace, name })
@@ -49,11 +37,12 @@ export function newClientFinder(before: Facts): (path: AnyPath) => boolean {
   return ({ from }) => from.includes('/') && !workloads.has(endName(from))
 }
 
-export function intentionsOf(before: Facts, now: Facts): Intentions {
+export function intentionsOf(before: Facts, now: Facts) {
   const closedBy = closedSince(before, now)
   const rules = Object.values(changedRules(before, now)).flat()
   const flowsOf = (path: AnyPath) => legsOf(path, inFamilyOf(now, path)).flat()
 
+  /** As `flows.accept` takes it: `outside -> shop/web:30080/tcp` */
   function nameOf(path: AnyPath): string {
     if (path.flow !== undefined) return path.flow
     const { scheme, name } = destinationOf(path)
@@ -68,6 +57,7 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
     )
   }
 
+  /** Whether `flows.accept` has its name, or that of its flow, which ends behind the Service. */
   function isLossAccepted(path: AnyPath): boolean {
     const isNamed = (name: string) => isAccepted(name, now.accepted ?? [])
     const { backends = [] } = hopsOf(path, now).at(-1) ?? {}
@@ -78,6 +68,7 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
     )
   }
 
+  /** null: nothing shows that it is meant to fail. */
   function whyClosed(path: AnyPath): string | null {
     if (isLossAccepted(path)) return acceptedLoss
     // The Service may be gone, or have a new address.
@@ -92,7 +83,9 @@ export function intentionsOf(before: Facts, now: Facts): Intentions {
     nameOf,
     isLossAccepted,
     whyClosed,
-    mayBeOpened: (path) => rules.length > 0 && flowsOf(path).some((flow) => isUnderRules(now.kube, flow, rules)),
+    /** Whether a changed policy of Cilium's own kinds may let it through. */
+    mayBeOpened: (path: AnyPath) =>
+      rules.length > 0 && flowsOf(path).some((flow) => isUnderRules(now.kube, flow, rules)),
     hasNewClient: newClientFinder(before),
   }
 }

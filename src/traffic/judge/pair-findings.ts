@@ -28,9 +28,9 @@ export function pairFindings(pairs: readonly Pair[]): Finding[] {
   const [lost, kept] = [worked.filter(isBroken), worked.filter(({ verdict }) => verdict === 'as-expected')]
   const opened = pairs.filter(({ should, edit }) => should === 'stay closed' && edit?.reason === 'policy-unknown')
   return [
-    ...ifAny(lost.length > 0 ? [] : [kept], () =>
-      pairsKept.fine(`${kept.length} of ${recorded} tested connections worked before, and still work`),
-    ),
+    ...(lost.length > 0
+      ? []
+      : [pairsKept.fine(`${kept.length} of ${recorded} tested connections worked before, and still work`)]),
     ...ifAny(opened, (some) =>
       stillClosed.warns(
         `${some.length} connections work now and failed before, and it is not known whether NetworkPolicies allow them: ${listed(some)}`,

@@ -52,16 +52,10 @@ export const withoutTraits = ({ traits: _, meant: __, direct: ___, ...one }: Can
 /** The ports of pods that can be destinations. It must be tried first whether anything answers there. */
 export function portsToAsk(facts: Facts): Pair[] {
   const portsOf = (pod: KubePod) =>
-    pod.ports
-      .slice(0, portsOfPod)
-      .map((port) =>
-        pair(
-          `node:${pod.node}`,
-          namespacedName(pod),
-          port,
-          looksLikeHttp(facts, { to: namespacedName(pod), port }) ? 'http' : 'tcp',
-        ),
-      )
+    pod.ports.slice(0, portsOfPod).map((port) => {
+      const to = namespacedName(pod)
+      return pair(`node:${pod.node}`, to, port, looksLikeHttp(facts, { to, port }) ? 'http' : 'tcp')
+    })
   const ofPods = representativePods(listenersOf(facts), facts).flatMap(portsOf)
   // Many servers listen on IPv4 alone.
   return [...ofPods, ...hostServers(facts).flatMap(portsOf), ...(isDualStack(facts.kube) ? ofPods.map(overIpv6) : [])]
@@ -222,20 +216,14 @@ function toHostPorts({ facts, verdictOf }: View): Candidate[] {
  * reach its backends, its answers take longer.
  */
 function toHostNetwork({ facts, answerAt }: View): Candidate[] {
+  // No policy selects a hostNetwork pod.
+  const verdict = { fromSelected: false, toSelected: false, allowed: true }
   return destinations(hostServers(facts), answerAt).flatMap(({ pod, port, kind }) =>
     nodeNames(facts).flatMap((name) => {
       if (name === pod.node) return []
       return candidate(
         pair(`node:${name}`, `host-port:${pod.node}`, port, kind),
-        // No policy selects a hostNetwork pod.
-        {
-          fromNode: name,
-          toNode: pod.node,
-          sort: 'host-port',
-          fromSelected: false,
-          toSelected: false,
-          allowed: true,
-        },
+        { fromNode: name, toNode: pod.node, sort: 'host-port', ...verdict },
         [`nodes ${name}>${pod.node}`, kind],
       )
     }),

@@ -89,12 +89,9 @@ async function tryFamily(nodes: Nodes, facts: Facts, isIpv6: boolean, paths: rea
     }))
     return (await askProbe(node, 'send-datagrams', { sources }, how)).sent
   })
-  const counts = await onNodes(
-    nodes,
-    facts,
-    counting,
-    async (node, _own, how) => (await askProbe(node, 'count-datagrams', { token }, how)).counted,
-  )
+  const countOn = async (node: Node, _own: unknown, how: How) =>
+    (await askProbe(node, 'count-datagrams', { token }, how)).counted
+  const counts = await onNodes(nodes, facts, counting, countOn)
   const counted = Map.groupBy(counts, ({ mark }) => mark)
   return all.map(({ path, source, sinks, marks }): Datagrams => {
     const countsOf = (mark: string) => counted.get(mark) ?? []

@@ -1,8 +1,10 @@
 /** Each direction between two nodes: whether large packets pass, and if nothing does, whether the tunnel's port is open. */
+
 import type { Nodes } from '../../access/ssh/node.ts'
 import { probePaceOf } from '../../cluster/host/pace.ts'
 import { wireguardPort } from '../../cluster/values/like-flannel.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import type { DatagramPath } from './choose-datagrams.ts'
 import type { StatePair } from './choose-for-each-pod.ts'
 import { tryDatagrams } from './datagrams.ts'
 import type { largeResults, ProbedState } from './facts.ts'
@@ -102,16 +104,12 @@ async function tryTunnels(nodes: Nodes, facts: Facts, large: readonly LargePath[
   const directions = new Map(
     ends.map(([fromNode = '', toNode = '']) => [`${fromNode}>${toNode}`, { fromNode, toNode }]),
   )
-  const paths = [...directions].map(([id, { fromNode, toNode }]) => {
-    const to = `node:${toNode}`
+  const paths = [...directions].map(([id, { fromNode, toNode }]): DatagramPath => {
+    const [from, to] = [`node:${fromNode}`, `node:${toNode}`]
     const receivers = [{ pod: to, node: toNode, port }]
-    return { id, kind: 'host-port' as const, from: `node:${fromNode}`, fromNode, to, what: to, port, receivers }
+    return { id, kind: 'host-port', from, fromNode, to, what: to, port, receivers, sentBytes: [32] }
   })
-  const tried = await tryDatagrams(
-    nodes,
-    facts,
-    paths.map((path) => ({ ...path, sentBytes: [32] })),
-  )
+  const tried = await tryDatagrams(nodes, facts, paths)
   return tried.flatMap(({ id, arrivedBytes }) => {
     const direction = directions.get(id)
     return direction && arrivedBytes ? { ...direction, port, isOpen: arrivedBytes.length > 0 } : []

@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
-import { nullIfFailed } from '../../base/errors.ts'
+import { onEach } from '../flows/nodes.ts'
 import { askProbe } from './requests.ts'
 
 /** A megabyte grows as JSON. */
@@ -46,13 +46,8 @@ export const parseDrops = (node: string, text: string): Drop[] =>
 /** Watches all nodes during `work`. Changes nothing. A node that can't be watched is no error. */
 export async function watchingDrops<Result>(nodes: Nodes, work: () => Promise<Result>): Promise<[Result, Drops]> {
   const token = randomBytes(6).toString('hex')
-  async function onNodes<Answer>(names: readonly string[], ask: (node: Node) => Promise<Answer>) {
-    const answers = names.map(async (node) => {
-      const answer = await ask(nodes.get(node)).catch(nullIfFailed)
-      return answer === null ? [] : [{ node, ...answer }]
-    })
-    return (await Promise.all(answers)).flat()
-  }
+  const onNodes = async <Answer>(names: readonly string[], ask: (node: Node) => Promise<Answer>) =>
+    (await onEach(names, async (node) => ({ node, ...(await ask(nodes.get(node))) }))).done
   const watching = await onNodes(nodes.names, (node) => askProbe(node, 'watch-drops', { token, forMs: 60_000 }, how))
   // If it fails, the nodes stop watching by themselves.
   const result = await work()

@@ -105,12 +105,10 @@ async function ask(node: Node, question: Question): Promise<Answer> {
   const late = Promise.withResolvers<Answer>()
   const timer = setTimeout(() => late.resolve({ outcome: 'timeout' }), answerMs)
   try {
-    const answer = opening.then((stream) =>
-      head(
-        stream.on('error', () => {}),
-        question,
-      ),
-    )
+    const answer = opening.then((stream) => {
+      stream.on('error', () => {})
+      return head(stream, question)
+    })
     return await Promise.race([answer, late.promise])
   } catch (error) {
     if (error instanceof MigrateError) return { outcome: /refused/i.test(error.message) ? 'refused' : 'unreachable' }

@@ -82,31 +82,16 @@ export function choosePaths(facts: Facts, cilium: Inventory['cilium']): Target[]
   const names = Object.keys(facts.nodes)
   const isServer = (name: string) => facts.nodes[name]?.unit.role === 'server'
   const [isEtcd, backend] = [hasEtcd(facts), backendOf(facts)]
-  const api = apisToTry(cilium).flatMap(({ host, port }): Target[] =>
-    !ipaddr.isValid(host)
-      ? []
-      : names.map((from) => ({
-          protocol: 'tcp',
-          port,
-          what: 'Kubernetes API',
-          ours: false,
-          from,
-          to: host,
-          address: host,
-        })),
-  )
+  const ofApi: Omit<Port, 'port'> = { protocol: 'tcp', what: 'Kubernetes API', ours: false }
+  const api = apisToTry(cilium)
+    .filter(({ host }) => ipaddr.isValid(host))
+    .flatMap(({ host, port }) => names.map((from) => ({ ...ofApi, port, from, to: host, address: host })))
   const ofValues = portsOfValues(cilium, backend).map((one) => ({ ...one, ours: true }))
   const between = names.flatMap((from) =>
     peersOf(names, from).flatMap((to) => {
       const address = addressOf(facts, to)
-      return [...portsFor(isEtcd && isServer(from), isServer(to), backend, cilium.tunnelPort), ...ofValues].map(
-        (one) => ({
-          ...one,
-          from,
-          to,
-          address,
-        }),
-      )
+      const ports = [...portsFor(isEtcd && isServer(from), isServer(to), backend, cilium.tunnelPort), ...ofValues]
+      return ports.map((one) => ({ ...one, from, to, address }))
     }),
   )
   return [...between, ...api]
@@ -183,20 +168,12 @@ export async function readPaths(nodes: Nodes, facts: Facts, cilium: Inventory['c
     const own = (byTo.get(node.name) ?? []).filter(({ ours }) => ours)
     const ports = [...new Map(own.map(({ protocol, port }) => [`${protocol} ${port}`, { protocol, port }])).values()]
     const expected = own.filter(({ protocol }) => protocol === 'udp').length
-    return askProbe(
-      node,
-      'listen-on-paths',
-      { token, forMs, address: addressOf(facts, node.name), ports, expected },
-      how,
-    )
+    const address = addressOf(facts, node.name)
+    return askProbe(node, 'listen-on-paths', { token, forMs, address, ports, expected }, how)
   }
   function attempt(node: Node) {
-    const paths = (byFrom.get(node.name) ?? []).map(({ id, protocol, address, port }) => ({
-      id,
-      protocol,
-      address,
-      port,
-    }))
+    const own = byFrom.get(node.name) ?? []
+    const paths = own.map(({ id, protocol, address, port }) => ({ id, protocol, address, port }))
     return askProbe(node, 'try-paths', { token, node: node.name, paths, attemptMs: attemptMs * pace }, how)
   }
   // A node that has the program must not listen while others still wait for it.

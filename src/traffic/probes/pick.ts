@@ -18,20 +18,13 @@ export function pickVaried<T extends { id: string; traits: readonly string[] }>(
   }
   earlier.forEach(note)
   const chosen: T[] = []
-  while (chosen.length < count && left.length > 0) {
-    let best = 0
-    let bestCost = Number.POSITIVE_INFINITY
-    const hasFirst = first.size > 0 && left.some(({ id }) => first.has(id))
-    for (const [index, one] of left.entries()) {
-      if (hasFirst && !first.has(one.id)) continue
-      const cost = one.traits.reduce((sum, trait) => sum + (seen.get(trait) ?? 0), 0)
-      if (cost < bestCost) {
-        best = index
-        bestCost = cost
-      }
-    }
-    const [one] = left.splice(best, 1)
+  while (chosen.length < count) {
+    const preferred = left.filter(({ id }) => first.has(id))
+    const among = preferred.length > 0 ? preferred : left
+    const costs = among.map(({ traits }) => traits.reduce((sum, trait) => sum + (seen.get(trait) ?? 0), 0))
+    const one = among[costs.indexOf(costs.reduce((least, cost) => Math.min(least, cost), Number.POSITIVE_INFINITY))]
     if (!one) break
+    left.splice(left.indexOf(one), 1)
     note(one)
     chosen.push(one)
   }

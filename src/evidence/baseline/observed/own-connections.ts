@@ -33,9 +33,8 @@ export function ownConnections(
   later: Facts['kube'],
   lives: readonly PodLife[],
 ): Connection[] {
-  const isNew = ({ namespace, name }: { namespace: string; name: string }) =>
-    !later.services.some((one) => one.namespace === namespace && one.name === name)
-  const services = [...later.services, ...facts.kube.services.filter(isNew)]
+  const lasting = new Set(later.services.map(namespacedName))
+  const services = [...later.services, ...facts.kube.services.filter((one) => !lasting.has(namespacedName(one)))]
   const now = { ...facts, kube: { ...later, services } }
   const parties = partyFinder(now, lives)
   const { first, lastSeen, traceOf } = tracer(heard, parties)

@@ -1,8 +1,10 @@
 /** When each pod started and ended while the cluster was watched. */
+
 import type { KubeApi, KubeObject } from '../../../access/kube/api.ts'
 import type { KubePod } from '../../../access/kube/facts.ts'
 import { podFacts, pod as podSchema } from '../../../access/kube/objects.ts'
 import { changes } from '../../../access/kube/watch.ts'
+import { hasEnded as isOver } from '../../../cluster/pods/readiness.ts'
 import { flowNameOf, workloadOf } from '../../../cluster/pods/workload.ts'
 import type { Clock } from '../../../engine/model.ts'
 import { messageOf } from '../watch-time.ts'
@@ -29,8 +31,6 @@ export function workloadName(pod: KubePod): string {
   if (kind === 'Pod' || kind === 'Node') return flowNameOf(pod)
   return `${pod.namespace}/${kind === 'Job' ? name.replace(/-\d+$/, '') : name}`
 }
-
-const isOver = ({ phase }: KubePod) => phase === 'Succeeded' || phase === 'Failed'
 
 /** Of a pod that is seen for the first time. */
 export function lifeOf(pod: KubePod, atMs: number): PodLife {
@@ -100,18 +100,10 @@ export function podAt(lives: readonly PodLife[], address: string, atMs: number):
   return (byEnd.find((life) => rank(life) >= atMs) ?? byEnd.at(-1))?.pod
 }
 
-export interface PodWatch {
-  /** Adds pods that have not changed since the watch began. */
-  add(pods: readonly KubePod[]): void
-  lives(): PodLife[]
-  /** Calls back with each change from now on. */
-  follow(onChange: (life: PodLife) => void): void
-  /** Why changes may be missing. */
-  problems(): string[]
-}
+export type PodWatch = ReturnType<typeof watchPods>
 
 /** Watches all pods until the signal comes. */
-export function watchPods(kube: KubeApi, clock: Clock, signal: AbortSignal): PodWatch {
+export function watchPods(kube: KubeApi, clock: Clock, signal: AbortSignal) {
   const lives = new Map<string, PodLife>()
   const problems = new Set<string>()
   const followers: ((life: PodLife) => void)[] = []
@@ -134,11 +126,14 @@ export function watchPods(kube: KubeApi, clock: Clock, signal: AbortSignal): Pod
     failure = { error }
   })
   return {
-    add(pods) {
+    /** Adds pods that have not changed since the watch began. */
+    add(pods: readonly KubePod[]) {
       for (const pod of pods) if (!lives.has(pod.uid)) lives.set(pod.uid, lifeOf(pod, clock.nowMs()))
     },
     lives: () => [...lives.values()],
-    follow: (onChange) => void followers.push(onChange),
+    /** Calls back with each change from now on. */
+    follow: (onChange: (life: PodLife) => void) => void followers.push(onChange),
+    /** Why changes may be missing. */
     problems: () => [...problems, ...(failure ? [messageOf(failure.error)] : [])],
   }
 }
