@@ -27,216 +27,131 @@ export interface Problem {
   losses?: Loss[]
 }
 
-interface Rule extends Problem {
-  /** Absent: in every release. */
-  holdsIn?(version: string): boolean
-  isBroken(values: Values): boolean
-  source: string
-}
-
-type Test = (values: Values) => boolean
-const on =
-  (path: string): Test =>
-  (values) =>
-    isOn(values, path)
-const off =
-  (path: string): Test =>
-  (values) =>
-    String(valueAt(values, path)) === 'false'
-const not =
-  (test: Test): Test =>
-  (values) =>
-    !test(values)
-const all =
-  (...tests: Test[]): Test =>
-  (values) =>
-    tests.every((test) => test(values))
-const any =
-  (...tests: Test[]): Test =>
-  (values) =>
-    tests.some((test) => test(values))
-const is =
-  (path: string, ...words: string[]): Test =>
-  (values) =>
-    words.includes(String(valueAt(values, path)))
-/** An empty text leaves the default. */
-const isOther = (path: string, ...words: string[]): Test => not(is(path, 'undefined', 'null', '', ...words))
-
-const replacesKubeProxy = on('kubeProxyReplacement')
-/** In older releases, this part of the replacement can be had alone. */
-const servesNodePorts = any(replacesKubeProxy, on('nodePort.enabled'))
-const tunnels = not(is('routingMode', 'native'))
-const masqueradesNothing = all(off('enableIPv4Masquerade'), any(off('enableIPv6Masquerade'), not(on('ipv6.enabled'))))
-const usesDsr = all(replacesKubeProxy, is('loadBalancer.mode', 'dsr', 'hybrid'))
-const usesIpsec = all(on('encryption.enabled'), not(is('encryption.type', 'wireguard')))
-export const usesBbr = all(on('bandwidthManager.enabled'), on('bandwidthManager.bbr'))
-const usesBbrInPods = all(usesBbr, not(on('bandwidthManager.bbrHostNamespaceOnly')))
-const asksForLegacyRouting = on('bpf.hostLegacyRouting')
-const routesInBpf = all(replacesKubeProxy, any(on('bpf.masquerade'), masqueradesNothing), not(asksForLegacyRouting))
+export const usesBbr = (values: Values): boolean =>
+  isOn(values, 'bandwidthManager.enabled') && isOn(values, 'bandwidthManager.bbr')
 
 const main = 'daemon/cmd/daemon_main.go'
 const daemon = 'daemon/cmd/daemon.go'
+const options = 'pkg/option/config.go'
 const replacement = 'kube_proxy_replacement.go'
 const balancer = 'pkg/loadbalancer/config.go'
-
-const exits = (path: string, isBroken: Test, what: string, instead: string, source: string): Rule => ({
-  path,
-  isBroken,
-  instead,
-  source,
-  level: 'blocks',
-  what: `${what}, or Cilium's agent exits`,
-})
-const idle = (path: string, isBroken: Test, without: string, instead: string, source: string): Rule => ({
-  path,
-  isBroken,
-  instead,
-  source,
-  level: 'warns',
-  what: `does nothing without ${without}`,
-})
-const needs = (path: string, isMet: Test, other: string, source: string, isUsed = on(path)): Rule =>
-  exits(path, all(isUsed, not(isMet)), `needs ${other.split(':')[0]}`, `write ${other}, or remove ${path}`, source)
-const oneOf = (path: string, words: string[], source: string): Rule =>
-  exits(
-    path,
-    isOther(path, ...words),
-    `must be one of ${words.join(', ')}`,
-    `write one of these, or remove ${path}`,
-    source,
-  )
-const needsBpfRouting = (path: string, isUsed: Test, source: string): Rule =>
-  exits(
-    path,
-    all(isUsed, not(routesInBpf)),
-    'needs eBPF host routing',
-    `write kubeProxyReplacement: true, bpf.masquerade: true and bpf.hostLegacyRouting: false, or remove ${path}`,
-    source,
-  )
-const idleBesideKubeProxy = (path: string, source: string, isUsed = on(path)): Rule[] => {
-  const rule = (isMet: Test) =>
-    idle(
-      path,
-      all(isUsed, not(isMet)),
-      "kube-proxy's replacement",
-      `write kubeProxyReplacement: true, or remove ${path}`,
-      source,
-    )
-  return [
-    { ...rule(servesNodePorts), holdsIn: servesNodePortsAlone },
-    { ...rule(replacesKubeProxy), holdsIn: (version) => !servesNodePortsAlone(version) },
-  ]
-}
-
 const bandwidth = 'pkg/datapath/linux/bandwidth/bandwidth.go'
 const bigTcp = 'pkg/datapath/linux/bigtcp/bigtcp.go'
 const withReplacement = 'kubeProxyReplacement: true'
 const withMasquerade = 'bpf.masquerade: true'
+const withBpfRouting = `${withReplacement}, ${withMasquerade} and bpf.hostLegacyRouting: false`
+const withNativeRouting = 'routingMode: native and autoDirectNodeRoutes: true'
 
-/** Of the rules for one key, the first that is broken is reported. */
-export const agentRules: readonly Rule[] = [
+/** Of the problems of one key, the first is reported. */
+export function agentProblems(values: Values, version: string): Problem[] {
+  const on = (path: string) => isOn(values, path)
+  const is = (path: string, ...words: string[]) => words.includes(String(valueAt(values, path)))
+  /** An empty text leaves the default. */
+  const isSet = (path: string) => !is(path, 'undefined', 'null', '')
+
+  const replacesKubeProxy = on('kubeProxyReplacement')
+  /** In older releases, this part of the replacement can be had alone. */
+  const hasNodePorts = replacesKubeProxy || on('nodePort.enabled')
+  const servesNodePorts = servesNodePortsAlone(version) ? hasNodePorts : replacesKubeProxy
+  const tunnels = !is('routingMode', 'native')
+  const masquerades =
+    !is('enableIPv4Masquerade', 'false') || (on('ipv6.enabled') && !is('enableIPv6Masquerade', 'false'))
+  const masqueradesInIptables = masquerades && !on('bpf.masquerade')
+  const routesInBpf = replacesKubeProxy && !masqueradesInIptables && !on('bpf.hostLegacyRouting')
+  const usesIpsec = on('encryption.enabled') && !is('encryption.type', 'wireguard')
+
+  const problems: Problem[] = []
+  const exits = (path: string, what: string, instead: string, source: string) =>
+    problems.push({ path, level: 'blocks', what: `${what}, or Cilium's agent exits (${source})`, instead })
+  const warns = (path: string, what: string, other: string, source: string) =>
+    problems.push({ path, level: 'warns', what: `${what} (${source})`, instead: `write ${other}, or remove ${path}` })
+  function needs(path: string, isMet: boolean, other: string, source: string, isUsed = on(path)): void {
+    if (isUsed && !isMet) exits(path, `needs ${other.split(':')[0]}`, `write ${other}, or remove ${path}`, source)
+  }
+  function oneOf(path: string, words: string[], source: string): void {
+    if (isSet(path) && !is(path, ...words))
+      exits(path, `must be one of ${words.join(', ')}`, `write one of these, or remove ${path}`, source)
+  }
+  function idleBesideKubeProxy(path: string, source: string, isUsed = on(path)): void {
+    if (isUsed && !servesNodePorts)
+      warns(path, "does nothing without kube-proxy's replacement", withReplacement, source)
+  }
+  const lacksBpfRouting = (path: string, source: string) =>
+    exits(path, 'needs eBPF host routing', `write ${withBpfRouting}, or remove ${path}`, source)
+
   // Routing
-  exits(
-    'autoDirectNodeRoutes',
-    all(on('autoDirectNodeRoutes'), tunnels),
-    'needs native routing',
-    'write routingMode: native, or remove autoDirectNodeRoutes',
-    main,
-  ),
-  needs(
-    'directRoutingSkipUnreachable',
-    on('autoDirectNodeRoutes'),
-    'autoDirectNodeRoutes: true',
-    'pkg/option/config.go',
-  ),
-  oneOf('routingMode', ['tunnel', 'native'], 'pkg/option/config.go'),
-  oneOf('tunnelProtocol', ['vxlan', 'geneve'], 'pkg/datapath/tunnel/tunnel.go'),
+  if (on('autoDirectNodeRoutes') && tunnels)
+    exits(
+      'autoDirectNodeRoutes',
+      'needs native routing',
+      'write routingMode: native, or remove autoDirectNodeRoutes',
+      main,
+    )
+  needs('directRoutingSkipUnreachable', on('autoDirectNodeRoutes'), 'autoDirectNodeRoutes: true', options)
+  oneOf('routingMode', ['tunnel', 'native'], options)
+  oneOf('tunnelProtocol', ['vxlan', 'geneve'], 'pkg/datapath/tunnel/tunnel.go')
 
   // Masquerading
-  { ...needs('bpf.masquerade', servesNodePorts, withReplacement, daemon), holdsIn: masqueradesOnlyWithNodePorts },
-  needs('bpf.masquerade', not(masqueradesNothing), 'enableIPv4Masquerade: true', daemon),
-  exits(
-    'egressMasqueradeInterfaces',
-    all(on('bpf.masquerade'), isOther('egressMasqueradeInterfaces')),
-    'must be absent with bpf.masquerade',
-    'remove egressMasqueradeInterfaces. eBPF masquerading uses the interfaces under devices',
-    daemon,
-  ),
-  needs('ipMasqAgent.enabled', on('bpf.masquerade'), withMasquerade, daemon),
-  needs('egressGateway.enabled', on('bpf.masquerade'), withMasquerade, 'pkg/egressgateway/manager.go'),
-  exits(
-    'installNoConntrackIptablesRules',
-    all(on('installNoConntrackIptablesRules'), tunnels),
-    'needs native routing',
-    'remove installNoConntrackIptablesRules, or write routingMode: native and autoDirectNodeRoutes: true',
-    main,
-  ),
-  needs('installNoConntrackIptablesRules', replacesKubeProxy, withReplacement, replacement),
-  needs('installNoConntrackIptablesRules', any(on('bpf.masquerade'), masqueradesNothing), withMasquerade, replacement),
+  if (masqueradesOnlyWithNodePorts(version)) needs('bpf.masquerade', hasNodePorts, withReplacement, daemon)
+  needs('bpf.masquerade', masquerades, 'enableIPv4Masquerade: true', daemon)
+  if (on('bpf.masquerade') && isSet('egressMasqueradeInterfaces')) {
+    const instead = 'remove egressMasqueradeInterfaces. eBPF masquerading uses the interfaces under devices'
+    exits('egressMasqueradeInterfaces', 'must be absent with bpf.masquerade', instead, daemon)
+  }
+  needs('ipMasqAgent.enabled', on('bpf.masquerade'), withMasquerade, daemon)
+  needs('egressGateway.enabled', on('bpf.masquerade'), withMasquerade, 'pkg/egressgateway/manager.go')
+  const noConntrack = 'installNoConntrackIptablesRules'
+  if (on(noConntrack) && tunnels)
+    exits(noConntrack, 'needs native routing', `remove ${noConntrack}, or write ${withNativeRouting}`, main)
+  needs(noConntrack, replacesKubeProxy, withReplacement, replacement)
+  needs(noConntrack, !masqueradesInIptables, withMasquerade, replacement)
 
   // Services
-  oneOf('loadBalancer.mode', ['snat', 'dsr', 'hybrid'], balancer),
-  oneOf('loadBalancer.algorithm', ['random', 'maglev'], balancer),
-  oneOf('maglev.tableSize', '251 509 1021 2039 4093 8191 16381 32749 65521 131071'.split(' '), 'pkg/maglev/maglev.go'),
-  exits(
-    'loadBalancer.mode',
-    all(usesDsr, tunnels, not(all(is('tunnelProtocol', 'geneve'), is('loadBalancer.dsrDispatch', 'geneve')))),
-    'needs native routing or Geneve for DSR',
-    'write routingMode: native and autoDirectNodeRoutes: true, or remove loadBalancer.mode',
-    replacement,
-  ),
-  needs(
-    'loadBalancer.dsrDispatch',
-    is('tunnelProtocol', 'geneve'),
-    'tunnelProtocol: geneve',
-    replacement,
-    all(usesDsr, is('loadBalancer.dsrDispatch', 'geneve')),
-  ),
-  {
-    ...exits(
-      'bpf.lbModeAnnotation',
-      all(on('bpf.lbModeAnnotation'), is('loadBalancer.mode', 'hybrid')),
-      'must be off with the mode hybrid',
-      'write loadBalancer.mode: dsr, or remove bpf.lbModeAnnotation',
-      balancer,
-    ),
-    holdsIn: refusesModeAnnotationWithHybrid,
-  },
-  ...idleBesideKubeProxy('loadBalancer.mode', replacement, is('loadBalancer.mode', 'dsr', 'hybrid')),
-  ...idleBesideKubeProxy('l2announcements.enabled', 'Documentation/network/l2-announcements.rst'),
-  ...idleBesideKubeProxy('gatewayAPI.enabled', 'operator/pkg/gateway-api/cell.go'),
-  ...idleBesideKubeProxy('ingressController.enabled', 'operator/pkg/ingress/cell.go'),
+  const [mode, dispatch] = ['loadBalancer.mode', 'loadBalancer.dsrDispatch']
+  oneOf(mode, ['snat', 'dsr', 'hybrid'], balancer)
+  oneOf('loadBalancer.algorithm', ['random', 'maglev'], balancer)
+  oneOf('maglev.tableSize', '251 509 1021 2039 4093 8191 16381 32749 65521 131071'.split(' '), 'pkg/maglev/maglev.go')
+  if (replacesKubeProxy && is(mode, 'dsr', 'hybrid')) {
+    const hasGeneve = is('tunnelProtocol', 'geneve')
+    if (tunnels && !(hasGeneve && is(dispatch, 'geneve')))
+      exits(
+        mode,
+        'needs native routing or Geneve for DSR',
+        `write ${withNativeRouting}, or remove ${mode}`,
+        replacement,
+      )
+    needs(dispatch, hasGeneve, 'tunnelProtocol: geneve', replacement, is(dispatch, 'geneve'))
+  }
+  if (refusesModeAnnotationWithHybrid(version) && on('bpf.lbModeAnnotation') && is(mode, 'hybrid')) {
+    const instead = 'write loadBalancer.mode: dsr, or remove bpf.lbModeAnnotation'
+    exits('bpf.lbModeAnnotation', 'must be off with the mode hybrid', instead, balancer)
+  }
+  idleBesideKubeProxy(mode, replacement, is(mode, 'dsr', 'hybrid'))
+  idleBesideKubeProxy('l2announcements.enabled', 'Documentation/network/l2-announcements.rst')
+  idleBesideKubeProxy('gatewayAPI.enabled', 'operator/pkg/gateway-api/cell.go')
+  idleBesideKubeProxy('ingressController.enabled', 'operator/pkg/ingress/cell.go')
 
   // Speed
-  needsBpfRouting('bandwidthManager.bbr', all(usesBbrInPods, asksForLegacyRouting), bandwidth),
-  // The agent checks BBR before it falls back to legacy routing by itself, so then it does not exit.
-  {
-    ...needsBpfRouting('bandwidthManager.bbr', usesBbrInPods, bandwidth),
-    level: 'warns',
-    what: 'has no effect on pods without eBPF host routing',
-  },
-  idle(
-    'bandwidthManager.bbr',
-    all(on('bandwidthManager.bbr'), not(usesBbr)),
-    'the bandwidth manager',
-    'write bandwidthManager.enabled: true, or remove bandwidthManager.bbr',
-    "the chart's cilium-configmap.yaml",
-  ),
-  ...['enableIPv4BIGTCP', 'enableIPv6BIGTCP'].flatMap((path) => [
-    needsBpfRouting(path, on(path), bigTcp),
-    exits(path, all(on(path), usesIpsec), 'must be off with IPsec', `remove ${path}`, bigTcp),
-    {
-      ...exits(path, all(on(path), tunnels), 'needs native routing', `remove ${path}`, bigTcp),
-      holdsIn: refusesBigTcpInTunnel,
-    },
-  ]),
+  const bbr = 'bandwidthManager.bbr'
+  if (usesBbr(values) && !on('bandwidthManager.bbrHostNamespaceOnly') && !routesInBpf) {
+    // The agent checks BBR before it falls back to legacy routing by itself, so then it does not exit.
+    if (on('bpf.hostLegacyRouting')) lacksBpfRouting(bbr, bandwidth)
+    warns(bbr, 'has no effect on pods without eBPF host routing', withBpfRouting, bandwidth)
+  }
+  if (on(bbr) && !usesBbr(values)) {
+    const source = "the chart's cilium-configmap.yaml"
+    warns(bbr, 'does nothing without the bandwidth manager', 'bandwidthManager.enabled: true', source)
+  }
+  for (const path of ['enableIPv4BIGTCP', 'enableIPv6BIGTCP'].filter(on)) {
+    if (!routesInBpf) lacksBpfRouting(path, bigTcp)
+    if (usesIpsec) exits(path, 'must be off with IPsec', `remove ${path}`, bigTcp)
+    if (tunnels && refusesBigTcpInTunnel(version)) exits(path, 'needs native routing', `remove ${path}`, bigTcp)
+  }
 
   // Encryption
-  exits(
-    'hostFirewall.enabled',
-    all(on('hostFirewall.enabled'), usesIpsec),
-    'must be off with IPsec',
-    'write encryption.type: wireguard, or remove hostFirewall.enabled',
-    daemon,
-  ),
-]
+  if (on('hostFirewall.enabled') && usesIpsec) {
+    const instead = 'write encryption.type: wireguard, or remove hostFirewall.enabled'
+    exits('hostFirewall.enabled', 'must be off with IPsec', instead, daemon)
+  }
+  return problems
+}

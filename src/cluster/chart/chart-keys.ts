@@ -1,5 +1,7 @@
 /** Which keys a chart reads. Its schema allows any other, and helm says nothing about them. */
+
 import { parse } from 'yaml'
+import { unlessThrown } from '../../base/errors.ts'
 import { inPackedChart } from '../../inventory/chart-images.ts'
 import type { Marks } from '../../inventory/marks.ts'
 import { suggest, wordsOfKey } from '../../inventory/problems.ts'
@@ -35,11 +37,8 @@ export function keysIn(defaults: unknown, templates: string): ChartKeys {
 export function keysOfChart(packed: Uint8Array): ChartKeys | undefined {
   const [defaults, templates, files] = ['values.yaml', 'templates', 'files'].map((path) => inPackedChart(packed, path))
   if (defaults === undefined || templates === undefined) return undefined
-  try {
-    return keysIn(parse(defaults, { logLevel: 'error', uniqueKeys: false }), `${templates}\n${files ?? ''}`)
-  } catch {
-    return undefined
-  }
+  const text = `${templates}\n${files ?? ''}`
+  return unlessThrown(() => keysIn(parse(defaults, { logLevel: 'error', uniqueKeys: false }), text))
 }
 
 /** A misspelling of a key beside it, or a key with the same words at another place: `enableBPFMasquerade` for `bpf.masquerade`. */

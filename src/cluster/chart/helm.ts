@@ -1,6 +1,6 @@
 /** helm, where it is found: on this machine, or in K3s' own image on a server. It never talks to the cluster. */
 import { randomBytes } from 'node:crypto'
-import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdtempDisposable, readdir, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Node } from '../../access/ssh/node.ts'
@@ -24,14 +24,7 @@ const renderSeconds = 30
 
 export const lastLine = (text: string): string => (text.trim().split('\n').at(-1) ?? '').slice(0, 300)
 
-async function inFolder<T>(use: (folder: string) => Promise<T>): Promise<T> {
-  const folder = await mkdtemp(join(tmpdir(), 'cni-migrate-chart-'))
-  try {
-    return await use(folder)
-  } finally {
-    await rm(folder, { recursive: true, force: true })
-  }
-}
+const newFolder = () => mkdtempDisposable(join(tmpdir(), 'cni-migrate-chart-'))
 
 async function runHere(args: readonly string[], seconds: number, stdin = ''): Promise<Ended> {
   const signal = AbortSignal.timeout(seconds * 1000)
@@ -43,20 +36,20 @@ async function runHere(args: readonly string[], seconds: number, stdin = ''): Pr
 
 export const helmHere: Helm = {
   where: 'this machine',
-  pull: (repo, version) =>
-    inFolder(async (folder) => {
-      const args = ['pull', 'cilium', '--repo', repo, '--version', version, '--destination', folder]
-      const { code, stderr } = await runHere(args, pullSeconds)
-      const [file] = await readdir(folder)
-      if (code !== 0 || file === undefined) throw new FailedError(`helm pull: ${lastLine(stderr)}`)
-      return await readFile(join(folder, file))
-    }),
-  each: (args, chart, values) =>
-    inFolder(async (folder) => {
-      const file = join(folder, 'chart.tgz')
-      await writeFile(file, chart)
-      return await Promise.all(values.map((one) => runHere([...args, file], renderSeconds * values.length, one)))
-    }),
+  async pull(repo, version) {
+    await using folder = await newFolder()
+    const args = ['pull', 'cilium', '--repo', repo, '--version', version, '--destination', folder.path]
+    const { code, stderr } = await runHere(args, pullSeconds)
+    const [file] = await readdir(folder.path)
+    if (code !== 0 || file === undefined) throw new FailedError(`helm pull: ${lastLine(stderr)}`)
+    return await readFile(join(folder.path, file))
+  },
+  async each(args, chart, values) {
+    await using folder = await newFolder()
+    const file = join(folder.path, 'chart.tgz')
+    await writeFile(file, chart)
+    return await Promise.all(values.map((one) => runHere([...args, file], renderSeconds * values.length, one)))
+  },
 }
 
 const pullScript = shellFile(import.meta.url, './pull.sh')

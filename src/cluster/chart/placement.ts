@@ -120,6 +120,16 @@ function filtersOf({ prefix, tolerates }: Workload, values: Values, nodes: reado
   ]
 }
 
+function withoutEnvoy(facts: Facts, values: Values, nodes: string[], path: string, instead: string): Problem[] {
+  const cause = { path, what: `keeps Envoy off ${firstFew(nodes)}`, instead }
+  const ofGateways = gatewaysCut(facts, values, nodes, cause)
+  const cut = proxiedPolicies(facts, nodes, 'envoy')
+  if (cut.length === 0) return ofGateways
+  const what = `${cause.what}, where pods lose what these policies allow on layer 7: ${firstFew(cut)}`
+  const losses = proxyLosses(facts, nodes, 'envoy')
+  return [{ ...cause, level: 'blocks', what, names: proxyLostNames(cut), losses }, ...ofGateways]
+}
+
 export function placementProblems(facts: Facts, values: Values): Problem[] {
   const { nodes } = facts.kube
   return workloads
@@ -129,22 +139,7 @@ export function placementProblems(facts: Facts, values: Values): Problem[] {
       const harms: Problem[] = []
       for (const { path, admits, instead } of filtersOf(workload, values, nodes)) {
         const keptOff = left.flatMap((node) => (admits(node) ? [] : node.name))
-        const cut = workload.prefix === 'envoy.' ? proxiedPolicies(facts, keptOff, 'envoy') : []
-        if (cut.length > 0) {
-          const what = `keeps Envoy off ${firstFew(keptOff)}, where pods lose what these policies allow on layer 7: ${firstFew(cut)}`
-          harms.push({
-            level: 'blocks',
-            path,
-            what,
-            instead,
-            names: proxyLostNames(cut),
-            losses: proxyLosses(facts, keptOff, 'envoy'),
-          })
-        }
-        if (workload.prefix === 'envoy.')
-          harms.push(
-            ...gatewaysCut(facts, values, keptOff, { path, what: `keeps Envoy off ${firstFew(keptOff)}`, instead }),
-          )
+        if (workload.prefix === 'envoy.') harms.push(...withoutEnvoy(facts, values, keptOff, path, instead))
         left = left.filter(admits)
         if (workload.onEveryNode ? left.length === nodes.length : left.length > 0) continue
         const without = firstFew(nodes.flatMap((node) => (left.includes(node) ? [] : node.name)))

@@ -78,11 +78,11 @@ const isAlwaysThere = ({ kind, name }: ObjectRef): boolean =>
 const nameOf = ({ kind, name }: Manifest): string => `${kind} ${name}`
 
 function referenceAt(field: string, value: unknown, from: Manifest): Reference[] {
+  if (!Object.hasOwn(kindOfField, field)) return []
   const pointer: Pointer | undefined = pointerSchema.safeParse(value).data
-  const usual = Object.hasOwn(kindOfField, field) ? kindOfField[field] : undefined
-  if (usual === undefined || pointer === undefined || pointer.optional) return []
+  if (pointer === undefined || pointer.optional) return []
   // An issuer of another program has another kind, and is left out.
-  const kind = usual === 'Issuer' ? pointer.kind || usual : usual
+  const kind = (field === 'issuerRef' && pointer.kind) || kindOfField[field]
   const name = pointer.secretName ?? pointer.claimName ?? pointer.name
   const object = objectRefSchema.safeParse({ kind, name, namespace: from.namespace }).data
   if (object === undefined) return []
@@ -100,9 +100,7 @@ function referencesOf(manifest: Manifest): Reference[] {
   const home = objectRefSchema.safeParse({ kind: 'Namespace', namespace: null, name: manifest.namespace }).data
   return [
     ...(home ? [{ object: home, entries: [], by: nameOf(manifest) }] : []),
-    ...fieldsIn(manifest.spec)
-      .filter(([field]) => Object.hasOwn(kindOfField, field))
-      .flatMap(([field, value]) => referenceAt(field, value, manifest)),
+    ...fieldsIn(manifest.spec).flatMap(([field, value]) => referenceAt(field, value, manifest)),
   ]
 }
 

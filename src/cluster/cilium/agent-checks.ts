@@ -8,11 +8,10 @@ const ciliumHealthy = about('cilium-healthy', 'Cilium is healthy where it runs')
 
 /** Whether Cilium's DaemonSet covers every node. A node without an agent would keep its old routes. */
 export function agentsEverywhere({ kube, nodes }: Facts): Finding[] {
-  const here = ciliumAgents
   const [desired, wanted] = [kube.cilium.daemonSet?.desired ?? 0, Object.keys(nodes).length]
-  if (desired >= wanted) return [here.fine(`${desired} agents`)]
+  if (desired >= wanted) return [ciliumAgents.fine(`${desired} agents`)]
   return [
-    here.blocks(
+    ciliumAgents.blocks(
       `Cilium's DaemonSet has agents on ${desired} of ${wanted} nodes`,
       "find the node without a Cilium agent: kubectl -n kube-system get pods -o wide -l k8s-app=cilium. Then correct the DaemonSet's nodeSelector or tolerations",
     ),
@@ -23,11 +22,10 @@ export const readAgentLog = "read the agents' log: kubectl -n kube-system logs -
 
 /** Whether Cilium's agents are ready on the nodes where they run so far, and their tunnels are up. */
 export function agentsHealthy(facts: Facts, tunnelPort: number): Finding[] {
-  const here = ciliumHealthy
   const values = facts.kube.cilium.chart?.values ?? ''
   const names = nodesOfAgents(facts, values)
   const problem = ciliumProblem(facts, values) ?? linksProblem(facts, tunnelPort, names)
-  return [problem === null ? here.fine(firstFew(names)) : here.blocks(problem, readAgentLog)]
+  return [ciliumHealthy.blocksIf(problem, readAgentLog, firstFew(names))]
 }
 
 export const ciliumBroken = about('cilium-broken', 'Cilium does not work')

@@ -113,14 +113,12 @@ export const seeEvents = "read the pods' events: kubectl get events -A --field-s
 function nodesConnected(facts: Facts, tunnelPort: number): Finding {
   const { config } = facts.kube.cilium
   if (config?.['routing-mode'] === 'native') {
-    const here = ciliumRoutes
     if (config['auto-direct-node-routes'] === 'false')
-      return here.unsure(
+      return ciliumRoutes.unsure(
         'Cilium is not set up to write these routes, so migrate did not check them',
         'see whether pods on different nodes connect',
       )
-    const problem = routingProblem(facts, 'native', tunnelPort)
-    return problem === null ? here.fine('native routing') : here.blocks(problem, readAgentLog)
+    return ciliumRoutes.blocksIf(routingProblem(facts, 'native', tunnelPort), readAgentLog, 'native routing')
   }
   const here = ciliumTunnel
   if (config?.['tunnel-protocol'] === 'geneve') {
@@ -129,22 +127,21 @@ function nodesConnected(facts: Facts, tunnelPort: number): Finding {
     )
     return down ? here.blocks(`${down.name}: cilium_geneve is missing or DOWN`, readAgentLog) : here.fine('Geneve')
   }
-  const problem = linksProblem(facts, tunnelPort)
-  return problem === null
-    ? here.fine(`UDP ${tunnelPort}`)
-    : here.blocks(
-        problem,
-        "on that node: ip link delete cilium_vxlan. Then delete the node's Cilium agent pod, so that the agent restarts",
-      )
+  return here.blocksIf(
+    linksProblem(facts, tunnelPort),
+    "on that node: ip link delete cilium_vxlan. Then delete the node's Cilium agent pod, so that the agent restarts",
+    `UDP ${tunnelPort}`,
+  )
 }
 
 /**
  * Whether Cilium runs but no pod uses it yet, so nothing has changed for the pods. Read from the nodes: in the API, a pod
  * that never starts can have any address.
  */
-export function noPodOnCilium({ nodes }: Facts, move: Move): Finding[] {
+export function noPodOnCilium(facts: Facts, move: Move): Finding[] {
   const here = noPodOnCiliumCheck
-  const silent = Object.values(nodes).filter(({ sandboxes }) => sandboxes === null)
+  const nodes = Object.values(facts.nodes)
+  const silent = nodes.filter(({ sandboxes }) => sandboxes === null)
   if (silent.length > 0)
     return [
       here.unknown(
@@ -152,10 +149,8 @@ export function noPodOnCilium({ nodes }: Facts, move: Move): Finding[] {
         "read K3s' log there: journalctl -u 'k3s*'",
       ),
     ]
-  const running = Object.values(nodes).flatMap(({ sandboxes }) => (sandboxes ?? []).filter(({ ready }) => ready))
-  const moved = Object.values(nodes).flatMap((node) =>
-    (node.sandboxes ?? []).filter((one) => one.ready && one.netns !== null && networkOf(node, one, move) === 'cilium'),
-  )
+  const running = nodes.flatMap(({ sandboxes }) => (sandboxes ?? []).filter(({ ready }) => ready))
+  const moved = Object.keys(facts.nodes).flatMap((name) => sandboxesOn(facts, name, 'cilium', move))
   return [
     moved.length === 0
       ? here.fine(`0 of ${running.length}`)

@@ -58,13 +58,10 @@ const distances = (one: ClusterKind, other: ClusterKind): number[] => [
 
 /** The cluster on which the move in place has passed that is most like this one, for the summary of a plan. */
 export function closestTestText(cluster: ClusterKind, proofs: readonly Proof[] = releaseTestProofs): string {
-  const byDistance = (a: Proof, b: Proof): number => {
+  function byDistance(a: Proof, b: Proof): number {
     const ofB = distances(cluster, b)
-    return (
-      distances(cluster, a)
-        .map((distance, at) => distance - (ofB[at] ?? 0))
-        .find(Boolean) ?? 0
-    )
+    const gaps = distances(cluster, a).map((distance, at) => distance - (ofB[at] ?? 0))
+    return gaps.find(Boolean) ?? 0
   }
   const [closest] = proofs.filter(({ stages }) => stages.includes('move')).sort(byDistance)
   if (closest === undefined) return 'this release of migrate has no recorded move on a real cluster: docs/status.md'

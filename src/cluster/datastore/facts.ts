@@ -1,3 +1,4 @@
+import { basename } from 'node:path'
 import { z } from 'zod'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
@@ -37,13 +38,7 @@ declare module '../../model/facts/facts.ts' {
   }
 }
 
-interface Sample {
-  name: string
-  labels: string
-  value: number
-}
-
-function samples(metrics: string): Sample[] {
+function samples(metrics: string) {
   return metrics.split('\n').flatMap((line) => {
     const [, name, labels, value] = /^([a-z_]+)(?:\{(.*)\})? (\S+)$/.exec(line) ?? []
     return name === undefined ? [] : [{ name, labels: labels ?? '', value: Number(value) }]
@@ -51,7 +46,7 @@ function samples(metrics: string): Sample[] {
 }
 
 /** A quantile from a Prometheus histogram, as histogram_quantile computes it: linear within a bucket. */
-function quantileMs(all: readonly Sample[], histogram: string, share: number): number | null {
+function quantileMs(all: ReturnType<typeof samples>, histogram: string, share: number): number | null {
   const buckets = all
     .filter((one) => one.name === `${histogram}_bucket`)
     .map((one) => ({ le: Number(/le="([^"]*)"/.exec(one.labels)?.[1]?.replace('+Inf', 'Infinity')), count: one.value }))
@@ -89,12 +84,7 @@ function snapshotOf(line: string) {
   const [, sizeBytes, seconds, path] = /^(\d+) (\d+) (\/.*\/[^/]+)$/.exec(line) ?? []
   if (path === undefined)
     throw new FailedError(`etcd.snapshots: expected size, time and path, got ${line.slice(0, 80)}`)
-  return {
-    name: path.slice(path.lastIndexOf('/') + 1),
-    path,
-    sizeBytes: Number(sizeBytes),
-    modifiedMs: Number(seconds) * 1000,
-  }
+  return { name: basename(path), path, sizeBytes: Number(sizeBytes), modifiedMs: Number(seconds) * 1000 }
 }
 
 export const etcdFamily: Family<EtcdFacts> = {

@@ -16,13 +16,8 @@ export const hasEtcd = (facts: Pick<Facts, 'nodes'>): boolean => datastoreOf(fac
 /** What the backup needs on a server's disk. null: not known. */
 export function backupBytes(facts: Pick<Facts, 'nodes'>, server: string): number | null {
   const { dbSizeBytes, sqliteSizeBytes, snapshots = [] } = facts.nodes[server]?.etcd ?? {}
-  switch (datastoreOf(facts)) {
-    case 'etcd':
-      // K3s may keep the snapshot and its compressed copy at the same time.
-      return 2 * Math.max(dbSizeBytes ?? 0, ...snapshots.map(({ sizeBytes }) => sizeBytes)) || null
-    case 'sqlite':
-      return sqliteSizeBytes ?? null
-    case 'external':
-      return 0
-  }
+  const datastore = datastoreOf(facts)
+  if (datastore !== 'etcd') return datastore === 'sqlite' ? (sqliteSizeBytes ?? null) : 0
+  // K3s may keep the snapshot and its compressed copy at the same time.
+  return 2 * Math.max(dbSizeBytes ?? 0, ...snapshots.map(({ sizeBytes }) => sizeBytes)) || null
 }

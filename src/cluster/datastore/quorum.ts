@@ -34,30 +34,19 @@ export const belowQuorum = { says: 'restart of a server takes etcd below its quo
 
 /** A member that is cut off lowers the others' counts of peers too. So what a member says of itself comes first. */
 function sickest(servers: readonly Node[]): EtcdState['sick'] {
-  const first = (isSick: (node: Node) => unknown, says: (name: string) => string) => {
-    const server = servers.find(isSick)?.name
-    return server === undefined ? null : { server, says: says(server) }
+  const sick = ({ name }: Node, what: string) => ({ server: name, says: `etcd on ${name} ${what}` })
+  const silent = servers.find(({ etcd }) => typeof etcd?.hasLeader !== 'boolean')
+  if (silent) return sick(silent, 'does not answer')
+  const server = servers.find(({ etcd }) => !etcd?.hasLeader)?.name
+  if (server !== undefined) {
+    const noQuorum = `etcd has no quorum, so its member on ${server} has no leader`
+    return { server, says: servers.some(votes) ? lostContact(server) : noQuorum }
   }
+  const learner = servers.find(({ etcd }) => etcd?.isLearner)
+  if (learner) return sick(learner, 'is a learner and does not vote')
   const [fewest, others] = [Math.min(...servers.map(peersOf)), servers.length - 1]
-  return (
-    first(
-      ({ etcd }) => typeof etcd?.hasLeader !== 'boolean',
-      (name) => `etcd on ${name} does not answer`,
-    ) ??
-    first(
-      ({ etcd }) => !etcd?.hasLeader,
-      (name) =>
-        servers.some(votes) ? lostContact(name) : `etcd has no quorum, so its member on ${name} has no leader`,
-    ) ??
-    first(
-      ({ etcd }) => etcd?.isLearner,
-      (name) => `etcd on ${name} is a learner and does not vote`,
-    ) ??
-    first(
-      (node) => peersOf(node) === fewest && fewest < others,
-      (name) => `etcd on ${name} is connected to ${fewest} of ${others} peers`,
-    )
-  )
+  const cutOff = servers.find((node) => peersOf(node) === fewest && fewest < others)
+  return cutOff ? sick(cutOff, `is connected to ${fewest} of ${others} peers`) : null
 }
 
 /**

@@ -91,11 +91,9 @@ function advising(some: readonly NamedRule[], finding: Finding): Finding {
 
 /** For rules that are accepted by their own names. None: no finding. */
 function ruleHarm(check: About, some: readonly NamedRule[], what: string, fix: string): Finding[] {
-  const [names, detail] = [
-    some.map(({ rule }) => ruleName(rule)),
-    `rules on ${nodesOf(some)} ${what}. Your rules: ${rulesOf(some)}`,
-  ]
-  return some.length === 0 ? [] : [advising(some, check.harms(names, detail, fix))]
+  if (some.length === 0) return []
+  const names = some.map(({ rule }) => ruleName(rule))
+  return [advising(some, check.harms(names, `rules on ${nodesOf(some)} ${what}. Your rules: ${rulesOf(some)}`, fix))]
 }
 
 const withoutCommands = ({ name }: NodeFacts, rules: readonly string[]): NamedRule[] =>

@@ -191,21 +191,15 @@ export const openingsOn = (transition: Transition, node: NodeFacts, firewall: Fi
 /** The reverse: rules that let a pod's packet through a node today, and will stop it. A node's own ports have their own check. */
 export function closingRulesOn(transition: Transition, node: NodeFacts, firewall: Firewall): NamedRule[] {
   const { facts, from, to, served } = transition
-  const closing = (scene: Scene, passages: readonly Passage[]) =>
-    passages.flatMap(({ free, seenBy }) => lost({ ...scene, from: to, to: from }, { free, seenBy }))
+  const closing = (scene: Scene, { free, seenBy }: Passage) => lost({ ...scene, from: to, to: from }, { free, seenBy })
   return [
     ...scenesAt(sidesOf, transition, node, firewall).flatMap((scene) =>
-      closing(
-        scene,
-        servedAt(facts, served, node.name, scene.side.address).map((one) => toPodBehind(scene, one)),
-      ),
+      servedAt(facts, served, node.name, scene.side.address).flatMap((one) => closing(scene, toPodBehind(scene, one))),
     ),
-    ...scenesAt(routedSidesOf, transition, node, firewall).flatMap((scene) =>
-      closing(scene, [
-        withPods(scene.side, ['pods', 'outside'], from, flannelBridge),
-        withPods(scene.side, ['nodes', 'pods'], from, flannelBridge),
-      ]),
-    ),
+    ...scenesAt(routedSidesOf, transition, node, firewall).flatMap((scene) => [
+      ...closing(scene, withPods(scene.side, ['pods', 'outside'], from, flannelBridge)),
+      ...closing(scene, withPods(scene.side, ['nodes', 'pods'], from, flannelBridge)),
+    ]),
   ].map(({ base, rule }) => ({ node: node.name, rule: rule.text, commands: howToPass(transition, node, base, rule) }))
 }
 

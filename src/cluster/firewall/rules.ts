@@ -88,19 +88,10 @@ export const hasName = (pattern: string, name: string): boolean =>
   pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern
 
 function fits(field: Field, actual: string, value: string): boolean {
-  switch (field) {
-    case 'source':
-    case 'destination':
-    case 'originalDestination':
-      return isInCidr(actual, value)
-    case 'port':
-    case 'originalPort': {
-      const [first, last] = portRange(value)
-      return Number(actual) >= first && Number(actual) <= last
-    }
-    default:
-      return hasName(value, actual)
-  }
+  if (field === 'source' || field === 'destination' || field === 'originalDestination') return isInCidr(actual, value)
+  if (field !== 'port' && field !== 'originalPort') return hasName(value, actual)
+  const [first, last] = portRange(value)
+  return Number(actual) >= first && Number(actual) <= last
 }
 
 export function meets(packet: Packet, { field, values, isNegated }: Condition): boolean {

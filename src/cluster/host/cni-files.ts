@@ -18,9 +18,6 @@ export const defaultBinDir = '/opt/cni/bin'
 export const conflistName = '05-cilium.conflist'
 export const conflistPath = `${defaultConfDir}/${conflistName}`
 
-interface SeedWanted {
-  portmap: boolean
-}
 interface SeedChange {
   conflist: { before: null; after: string }
 }
@@ -56,7 +53,7 @@ async function removeAll(world: World, target: string, paths: readonly string[])
  * Writes Cilium's CNI configuration before K3s is restarted without flannel. Until then, K3s does not read it. Without it, the nodes
  * would come back NotReady.
  */
-export const cniSeeded: Operation<Facts, World, SeedWanted, SeedChange> = {
+export const cniSeeded: Operation<Facts, World, { portmap: boolean }, SeedChange> = {
   name: 'cni.seeded',
   reads: ['cni'],
   diff(facts, target, wanted) {

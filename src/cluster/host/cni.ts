@@ -32,9 +32,7 @@ const types: Readonly<Record<string, CniFacts['files'][string]['type']>> = { f: 
 /** The output as pairs: a path, and its value. */
 function byPath(sections: Sections, name: string): Map<string, string> {
   const fields = sections.fields(name)
-  const found = new Map<string, string>()
-  for (let at = 0; at < fields.length; at += 2) found.set(fields[at] ?? '', fields[at + 1] ?? '')
-  return found
+  return new Map(fields.flatMap((path, at) => (at % 2 === 0 ? [[path, fields[at + 1] ?? '']] : [])))
 }
 
 export const cniFamily: Family<CniFacts> = {

@@ -45,11 +45,10 @@ const leastFreeShareOfRun = 0.2
 
 /** It only warns: the move may not be the cause, and nothing has failed yet. */
 export function roomLeft(facts: Facts): Finding[] {
-  const check = roomLeftCheck
   const nodes = Object.values(facts.nodes)
   const found = nodes.flatMap((node) => {
     const { name, host } = node
-    const here = check.on(name)
+    const here = roomLeftCheck.on(name)
     const ofDisks = host.disks.flatMap((disk) => {
       const limitBytes = evictionBytes(facts, node, disk)
       if (disk.freeBytes >= limitBytes + marginBytes) return []
@@ -70,7 +69,7 @@ export function roomLeft(facts: Facts): Finding[] {
   const isRunRead = nodes.every(({ host }) => host.run !== undefined)
   return orFine(
     found,
-    check,
+    roomLeftCheck,
     isRunRead ? 'the disks and /run have enough free space' : 'the disks have room; /run was not read',
   )
 }

@@ -6,7 +6,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { changeNodes, isRepair } from '../../model/rules/effects.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, orFine } from '../../model/steps/finding.ts'
-import { awaitsRestart, onServers } from './flag-checks.ts'
+import { awaitsRestart, onServers, serversOf } from './flag-checks.ts'
 
 /*
  * kube-proxy with nftables: one move in place and its rollback ran with it, and lost no open connection. Its NAT chains
@@ -124,9 +124,7 @@ const proxyMode = about('kube-proxy-mode', 'kube-proxy uses iptables')
  * @param takesNftables the run is a move in place, and has no later stage
  */
 export function kubeProxyMode(facts: Facts, takesNftables = false): Finding[] {
-  const off = Object.values(facts.nodes).find(
-    ({ unit, k3s }) => unit.role === 'server' && k3s.flags['disable-kube-proxy']?.value === 'true',
-  )
+  const off = serversOf(facts).find(({ k3s }) => k3s.flags['disable-kube-proxy']?.value === 'true')
   if (off !== undefined) {
     // kube-proxy still runs, and `flagsInForce` names the edit.
     if (awaitsRestart(facts, 'disable-kube-proxy', 'true')) return []
@@ -190,8 +188,7 @@ export const kubeProxyUsesIptables: Rule = {
 const reachesPods = about('api-reaches-pods', 'the API server can reach pods of Cilium')
 
 export function egressSelector(facts: Facts): Finding[] {
-  const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
-  const mode = server?.k3s.flags['egress-selector-mode']
+  const mode = serversOf(facts)[0]?.k3s.flags['egress-selector-mode']
   if (mode === undefined)
     return [reachesPods.unknown('no server has an egress-selector-mode', 'check the flags of the servers')]
   return ['pod', 'cluster'].includes(mode.value)

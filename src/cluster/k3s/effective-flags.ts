@@ -2,17 +2,7 @@ import { isMap, isNode, isSeq, parseDocument, visit } from 'yaml'
 import { FailedError } from '../../base/errors.ts'
 import { visible } from '../../base/visible.ts'
 import { memoized } from '../../base/yaml-text.ts'
-import {
-  compared,
-  type Flag,
-  fullName,
-  passingOn,
-  supported,
-  takesValue,
-  unsupported,
-  useOf,
-  variableFor,
-} from './known-flags.ts'
+import { compared, fullName, passingOn, supported, takesValue, unsupported, useOf, variableFor } from './known-flags.ts'
 
 /*
  * Drop-ins end in .yaml or .yml, sort byte by byte, and are read also without config.yaml. --config and K3S_CONFIG_FILE
@@ -78,28 +68,28 @@ export function effectiveFlags(sources: FlagSources): Flags {
   for (const [name, values] of fromFiles(sources.files)) for (const value of values) add(fullName(name), value)
   for (const { name, ...one } of fromArgs(sources.args)) add(name, one)
   const variableOf = (env: string | undefined) => sources.env.findLast((one) => one.name === env)
-  const has = (flag: Flag) => sources.role === 'server' || flag.agent === true
+  const ofServer = (name: string) => (sources.role === 'server' ? (given.get(name) ?? []) : [])
 
   const flags: Record<string, Given> = {}
   for (const [name, flag] of Object.entries(supported)) {
-    const variable = has(flag) ? variableOf(flag.env) : undefined
+    const variable = variableOf(variableFor(name, sources.role))
     const found =
       effective(name, given.get(name) ?? []) ??
       (variable?.value ? { value: variable.value, from: variable.from } : null)
-    const preset = has(flag) ? flag.default : null
+    const preset = sources.role === 'server' || flag.agent ? flag.default : null
     // An empty text is like none, but not where K3s needs one: without a CNI's name, for example, it does not start.
     const isNone = found?.value === '' && (flag.default === null || name === 'data-dir')
     if (found && !isNone) flags[name] = found
     else if (preset !== null) flags[name] = { value: preset, from: 'default' }
   }
-  const disabled = (sources.role === 'server' ? (given.get('disable') ?? []) : []).flatMap(({ value, from }) =>
+  const disabled = ofServer('disable').flatMap(({ value, from }) =>
     value.split(',').flatMap((one) => (one.trim() === '' ? [] : { value: one.trim(), from })),
   )
   // A run edits only one entry of this list. It has the key with which a drop-in adds it.
   const serviceLb = disabled.find(({ value }) => value === 'servicelb')
   if (serviceLb) flags['disable+'] = serviceLb
   // What K3s passes on to the API server takes the place of its own flag.
-  for (const { value, from } of sources.role === 'server' ? (given.get('kube-apiserver-arg') ?? []) : []) {
+  for (const { value, from } of ofServer('kube-apiserver-arg')) {
     const [, range] = /^(?:--)?service-node-port-range\+?=(.+)$/.exec(value) ?? []
     if (range !== undefined) flags['service-node-port-range'] = { value: range, from }
   }
@@ -111,11 +101,8 @@ export function effectiveFlags(sources: FlagSources): Flags {
   const jobImage = jobImages.at(-1) ?? given.get('helm-job-image')?.at(-1)
   if (jobImage?.value && sources.role === 'server') flags['helm-job-image'] = jobImage
   // Of these lists, only what takes the program's lease away. Other entries may be secret.
-  for (const [program, names] of sources.role === 'server' ? Object.entries(argumentsOf) : []) {
-    const found = withoutLease(
-      program,
-      names.flatMap((name) => given.get(name) ?? []),
-    )
+  for (const [program, names] of Object.entries(argumentsOf)) {
+    const found = withoutLease(program, names.flatMap(ofServer))
     if (found) flags[`${program}-arg+`] = found
   }
   const others = [...given].flatMap(([name, values]) => {

@@ -102,13 +102,12 @@ function sameTokens(facts: Facts): Finding[] {
       role === 'server'
         ? `set token there to the content of ${file}. If you have run k3s token rotate, instead give every node the new token, and restart K3s on the servers one at a time`
         : `if ${file} is a symlink there, remove agent-token from the configuration. If it is a regular file, set agent-token to its content`
-    if (changed.length > 0)
-      return tokensSame.harms(
-        namesOf('token-changed', changed),
-        `the ${flag} in K3s' configuration on ${firstFew(changed)} is not the one that K3s runs with. After a restart, K3s may refuse to start there`,
-        fix,
-      )
-    return []
+    if (changed.length === 0) return []
+    return tokensSame.harms(
+      namesOf('token-changed', changed),
+      `the ${flag} in K3s' configuration on ${firstFew(changed)} is not the one that K3s runs with. After a restart, K3s may refuse to start there`,
+      fix,
+    )
   })
   return found.length > 0 || tokensKnown(facts).length > 0 ? found : [tokensSame.fine('yes')]
 }

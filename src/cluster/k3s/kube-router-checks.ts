@@ -7,17 +7,14 @@ export const routerUnused = about('kube-router-unused', "kube-router's rules are
 
 export function controllerOff(facts: Facts): Finding[] {
   const enforcing = serversOf(facts).find(({ k3s }) => k3s.flags['disable-network-policy']?.value !== 'true')
-  const controllers =
-    enforcing === undefined
-      ? []
-      : [
-          routerUnused
-            .on(enforcing.name)
-            .blocks(
-              'K3s runs its policy controller: these rules enforce your NetworkPolicies',
-              `to move to Cilium, which also removes the rules: migrate plan. To give up policies: set disable-network-policy ${onServers(facts)}, and restart K3s there and then on any agents`,
-            ),
-        ]
+  const controller =
+    enforcing &&
+    routerUnused
+      .on(enforcing.name)
+      .blocks(
+        'K3s runs its policy controller: these rules enforce your NetworkPolicies',
+        `to move to Cilium, which also removes the rules: migrate plan. To give up policies: set disable-network-policy ${onServers(facts)}, and restart K3s there and then on any agents`,
+      )
   const separate = facts.kube.pods
     .filter(({ name }) => name.startsWith('kube-router'))
     .map(({ namespace, name, node }) =>
@@ -28,5 +25,5 @@ export function controllerOff(facts: Facts): Finding[] {
           'leave the rules, or uninstall that kube-router first',
         ),
     )
-  return orFine([...controllers, ...separate], routerUnused, `the policy controller is off ${onServers(facts)}`)
+  return orFine([controller ?? [], separate].flat(), routerUnused, `the policy controller is off ${onServers(facts)}`)
 }

@@ -31,16 +31,12 @@ const addOnsRemoved = ({ k3s: { disabled = [] } }: NodeFacts, started: Flags): P
     }))
 
 /** The other add-ons have manifests, which restart-checks.ts looks at. */
-const serviceLbStarts = ({ k3s }: NodeFacts, started: Flags): Pending[] =>
-  started.flags['disable+'] === undefined || k3s.flags['disable+'] !== undefined
-    ? []
-    : [
-        {
-          name: 'flag-applied:disable',
-          detail:
-            "K3s runs with servicelb disabled, but its files no longer say so. After a restart, ServiceLB would open the LoadBalancers' ports on the nodes",
-        },
-      ]
+function serviceLbStarts({ k3s }: NodeFacts, started: Flags): Pending[] {
+  if (started.flags['disable+'] === undefined || k3s.flags['disable+'] !== undefined) return []
+  const detail =
+    "K3s runs with servicelb disabled, but its files no longer say so. After a restart, ServiceLB would open the LoadBalancers' ports on the nodes"
+  return [{ name: 'flag-applied:disable', detail }]
+}
 
 /** Judged flags that no run changes, and whose change can harm with any value. */
 const steady = [

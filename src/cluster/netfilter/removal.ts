@@ -1,5 +1,5 @@
 import { FailedError } from '../../base/errors.ts'
-import { chainsOf, type Rule, type Ruleset, rulesOf, type Table, tablesOf, targetOf } from './ruleset.ts'
+import { chainNames, chainsOf, type Rule, type Ruleset, rulesOf, type Table, tablesOf, targetOf } from './ruleset.ts'
 
 /*
  * Deleting one of 20,000 rules took 130 ms with iptables-nft, and all in one batch 162 ms. K3s' advice, iptables-save |
@@ -39,9 +39,7 @@ const jumpsTo = (rule: Rule, chains: ReadonlySet<string>): boolean =>
 /** Rules in a deleted chain go with it. Jumps to it are listed, because the kernel keeps a chain that has jumps. */
 function removalOf(table: Table, ownChains: ReadonlySet<string>, ownRules: ReadonlySet<Rule>): TableRemoval {
   return {
-    chains: chainsOf(table)
-      .map((chain) => chain.name)
-      .filter((name) => ownChains.has(name)),
+    chains: chainNames(table, (name) => ownChains.has(name)),
     rules: rulesOf(table)
       .filter((rule) => !ownChains.has(rule.chain) && (ownRules.has(rule) || jumpsTo(rule, ownChains)))
       .map((rule) => rule.text),

@@ -2,6 +2,7 @@
  * Finds objects that K3s has made from a manifest, and that somebody has edited or deleted since. Only names leave this file,
  * because such an object may be a Secret.
  */
+
 import { createHash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { gunzipSync } from 'node:zlib'
@@ -9,6 +10,7 @@ import { z } from 'zod'
 import type { KindRef, KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
 import { unlessThrown } from '../../base/errors.ts'
+import { isMembers } from '../../base/files/yaml-value.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { addonOf, packaged } from '../k3s/manifests.ts'
 
@@ -33,10 +35,8 @@ const mark = 'objectset.rio.cattle.io'
 /** wrangler's record of what it applied has only the first 64 bytes of each text. */
 const recordedBytes = 64
 
-const isMap = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)
 const child = (value: unknown, key: string): unknown =>
-  isMap(value) && Object.hasOwn(value, key) ? value[key] : undefined
+  isMembers(value) && Object.hasOwn(value, key) ? value[key] : undefined
 
 /** Whether the live value is known to have all that was applied. The API adds defaults, and leaves out empty values. */
 function stillHas(live: unknown, applied: unknown): boolean {
@@ -45,7 +45,7 @@ function stillHas(live: unknown, applied: unknown): boolean {
       applied.length === 0 ||
       (Array.isArray(live) && live.length === applied.length && applied.every((one, at) => stillHas(live[at], one)))
     )
-  if (isMap(applied)) return Object.entries(applied).every(([key, value]) => stillHas(child(live, key), value))
+  if (isMembers(applied)) return Object.entries(applied).every(([key, value]) => stillHas(child(live, key), value))
   if (typeof applied === 'string' && Buffer.byteLength(applied) >= recordedBytes) return false
   return applied === null || live === applied || (live === undefined && !applied)
 }
@@ -54,13 +54,13 @@ function stillHas(live: unknown, applied: unknown): boolean {
 function stepInto(value: unknown, step: string): unknown {
   if (step.startsWith('f:')) return child(value, step.slice(2))
   const keys = step.startsWith('k:') ? unlessThrown(() => parseJson(step.slice(2))) : undefined
-  if (!isMap(keys) || !Array.isArray(value)) return undefined
+  if (!isMembers(keys) || !Array.isArray(value)) return undefined
   // A key may be a default that the manifest leaves out, such as a port's protocol.
   return value.find((item) => Object.entries(keys).every(([key, wanted]) => (child(item, key) ?? wanted) === wanted))
 }
 
 const pathsIn = (fields: unknown): string[][] =>
-  Object.entries(isMap(fields) ? fields : {}).flatMap(([step, below]) => {
+  Object.entries(isMembers(fields) ? fields : {}).flatMap(([step, below]) => {
     const deeper = pathsIn(below)
     return deeper.length === 0 ? [[step]] : deeper.map((path) => [step, ...path])
   })
@@ -78,14 +78,11 @@ function missingFrom(live: unknown, applied: unknown): string[][] {
   if (Array.isArray(applied) && Array.isArray(live))
     return applied.flatMap((item) => {
       const name = child(item, 'name')
-      return name === undefined
-        ? []
-        : missingFrom(
-            live.find((one) => child(one, 'name') === name),
-            item,
-          )
+      if (name === undefined) return []
+      const same = live.find((one) => child(one, 'name') === name)
+      return missingFrom(same, item)
     })
-  return Object.entries(isMap(applied) ? applied : {}).flatMap(([key, value]) =>
+  return Object.entries(isMembers(applied) ? applied : {}).flatMap(([key, value]) =>
     key.startsWith(mark) ? [] : missingFrom(child(live, key), value).map((path) => [key, ...path]),
   )
 }
@@ -165,9 +162,7 @@ export async function readEditedObjects(api: KubeApi): Promise<EditedObjects> {
     }
     if (goesUnasked.includes(kind.kind)) continue
     const byOwner = Map.groupBy(listed.objects, ownerOf)
-    for (const {
-      metadata: { name },
-    } of owners)
+    for (const name of owners.map(({ metadata }) => metadata.name))
       if (listed.isAll) counted.push({ addon: name, kind: kind.kind, count: byOwner.get(name)?.length ?? 0 })
       else uncounted.add(`${name} ${kind.kind}`)
   }

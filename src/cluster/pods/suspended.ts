@@ -12,12 +12,12 @@ import { notUndone, type RunState } from '../../engine/state.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { readKube, type World } from '../../model/steps/world.ts'
 
-export interface Suspendable {
-  kind: string
-  apiVersion: string
-  namespace: string
-  name: string
-}
+const storedChange = z.object({
+  suspend: z.boolean(),
+  items: z.array(z.object({ kind: z.string(), apiVersion: z.string(), namespace: z.string(), name: z.string() })),
+})
+export type SuspendChange = z.infer<typeof storedChange>
+export type Suspendable = SuspendChange['items'][number]
 
 const cronJob = { kind: 'CronJob', apiVersion: 'batch/v1' } as const
 
@@ -45,11 +45,6 @@ export const suspendingOperations = {
   resume: 'kube.cronjobs-resumed',
 }
 
-export interface SuspendChange {
-  suspend: boolean
-  items: Suspendable[]
-}
-
 const titleOf = ({ kind, namespace, name }: Suspendable) => `${kind} ${namespace}/${name}`
 
 /** What is still to be suspended, or to be resumed. */
@@ -71,11 +66,6 @@ export function harmlessToResume({ kube }: Facts, open: readonly PlannedStep[]):
   const items = itemsLeft(kube, false).filter(({ kind }) => mayFlux || kind === cronJob.kind)
   return items.length === 0 ? null : { suspend: false, items }
 }
-
-const storedChange = z.object({
-  suspend: z.boolean(),
-  items: z.array(z.object({ kind: z.string(), apiVersion: z.string(), namespace: z.string(), name: z.string() })),
-})
 
 /** What the run has suspended and not resumed, by its journal: `Kind namespace/name`. */
 export function stillSuspended({ steps }: Plan, state: RunState): string[] {

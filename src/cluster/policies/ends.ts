@@ -105,21 +105,15 @@ const declaredBy = (pod: KubePod) => pod.containerPorts ?? pod.ports.map((port) 
 
 export const portKey = ({ port, protocol }: { port: number; protocol: string }): string => `${port}${protocol}`
 
-export interface PortFinder {
-  at(to: End, policy: Policy): Port[]
-  /** The parts of that. */
-  servedBy(to: End): Port[]
-  ofPolicy(policy: Policy): Port[]
-  /** Those that are not tried at a node for a policy, by `portKey`. */
-  translated: ReadonlySet<string>
-}
+export type PortFinder = ReturnType<typeof portFinder>
 
 /**
  * Finds the ports to try at an end: those that it is known to serve, those that a policy names, and one for each stretch of other
  * ports that the policy's ranges mark off. A pod need not declare a port to listen on it.
  */
-export function portFinder(facts: Facts): PortFinder {
+export function portFinder(facts: Facts) {
   const [servers, translated] = [apiServers(facts), translatedPorts(facts.kube)]
+  /** Those that are not tried at a node for a policy. */
   const isTranslated = new Set(translated.map(portKey))
   const all = [
     ...facts.kube.policies.flatMap(portsIn),

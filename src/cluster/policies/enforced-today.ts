@@ -6,7 +6,7 @@ import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import { runsKubeRouter } from '../cilium/old-iptables.ts'
 import { isMigrated } from '../cilium/standing.ts'
-import { flagsInForce } from '../k3s/flag-checks.ts'
+import { flagsInForce, serversOf } from '../k3s/flag-checks.ts'
 import { controllerOff, routerUnused } from '../k3s/kube-router-checks.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { hasPoliciesOff } from '../values/policies-off.ts'
@@ -17,8 +17,7 @@ import { policiesOf } from './verdict.ts'
 const asFlags = about('policies-as-flags', "policies are enforced as K3s' flags say")
 
 function policiesEnforcedNow(facts: Facts): Finding[] {
-  const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
-  const isOff = server?.k3s.flags['disable-network-policy']?.value === 'true'
+  const isOff = serversOf(facts)[0]?.k3s.flags['disable-network-policy']?.value === 'true'
   const policies = facts.kube.policies.length
   return Object.values(facts.nodes).map((node) => {
     const { name, unit } = node

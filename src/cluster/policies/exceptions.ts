@@ -22,14 +22,8 @@ const blocksOfAll = (policies: readonly Policy[]) => policies.flatMap(placedRule
 /** Each range is one more end for every pod that a policy selects. */
 const mostRanges = 50
 
-export interface TriedExceptions {
-  /** None is of a node or a pod. */
-  addresses: string[]
-  /** Namespaces with a contested exception that is not tried in full. */
-  incomplete: string[]
-}
-
-export function triedExceptions(facts: Facts): TriedExceptions {
+/** No address is of a node or a pod. `incomplete`: namespaces with a contested exception that is not tried in full. */
+export function triedExceptions(facts: Facts): { addresses: string[]; incomplete: string[] } {
   const { kube } = facts
   const ofCluster = [
     k3sPodRange(facts),

@@ -223,21 +223,18 @@ export const rulesOf = ({ spec }: Policy, direction: Direction): Rule[] =>
     ? spec.ingress.map(({ from, ports }) => ({ peers: from, ports }))
     : spec.egress.map(({ to, ports }) => ({ peers: to, ports }))
 
-export interface Receivers {
-  /** The pods that receive what a rule allows: those of the policy, or the peers. */
-  of(policy: Policy, direction: Direction, rule: Rule): KubePod[]
-  /** Whether a rule has only port names, and none of the pods that receive has one of them. */
-  lackPorts(policy: Policy, direction: Direction, rule: Rule): boolean
-}
+export type Receivers = ReturnType<typeof receiversIn>
 
-export function receiversIn({ namespaces, pods }: Kube, { seesLabel }: Enforcer = kubeRouter): Receivers {
+export function receiversIn({ namespaces, pods }: Kube, { seesLabel }: Enforcer = kubeRouter) {
   let podsOf: ReturnType<typeof podFinder> | undefined
-  const of: Receivers['of'] = (policy, direction, { peers }) =>
+  /** The pods that receive what a rule allows: those of the policy, or the peers. */
+  const of = (policy: Policy, direction: Direction, { peers }: Rule): KubePod[] =>
     (direction === 'Ingress' ? [ownPods(policy)] : peers).flatMap((peer) => {
       podsOf ??= podFinder(namespaces, pods, seesLabel)
       return podsOf(policy.namespace, peer)
     })
-  const lackPorts: Receivers['lackPorts'] = (policy, direction, rule) => {
+  /** Whether a rule has only port names, and none of the pods that receive has one of them. */
+  function lackPorts(policy: Policy, direction: Direction, rule: Rule): boolean {
     const { ports } = rule
     if (ports.length === 0 || ports.some(({ port }) => typeof port !== 'string')) return false
     return !of(policy, direction, rule).some((pod) =>

@@ -3,22 +3,7 @@ import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import { MigrateError } from '../../base/errors.ts'
 
-const kinds = z.enum([
-  'Namespace',
-  'Secret',
-  'ConfigMap',
-  'ServiceAccount',
-  'PersistentVolumeClaim',
-  'PriorityClass',
-  'RuntimeClass',
-  'StorageClass',
-  'IngressClass',
-  'Issuer',
-  'ClusterIssuer',
-  'CustomResourceDefinition',
-])
-
-export const objectKinds: Readonly<Record<z.infer<typeof kinds>, { apiVersion: string; hasNamespace?: true }>> = {
+const kinds = {
   Namespace: { apiVersion: 'v1' },
   Secret: { apiVersion: 'v1', hasNamespace: true },
   ConfigMap: { apiVersion: 'v1', hasNamespace: true },
@@ -32,11 +17,17 @@ export const objectKinds: Readonly<Record<z.infer<typeof kinds>, { apiVersion: s
   ClusterIssuer: { apiVersion: 'cert-manager.io/v1' },
   CustomResourceDefinition: { apiVersion: 'apiextensions.k8s.io/v1' },
 }
+type Kind = keyof typeof kinds
+export const objectKinds: Readonly<Record<Kind, { apiVersion: string; hasNamespace?: boolean }>> = kinds
 
 /** It becomes part of a request's path. */
 const name = z.string().regex(/^[A-Za-z0-9][\w.-]{0,252}$/, 'expected the name of an object')
 
-export const objectRefSchema = z.object({ kind: kinds, namespace: name.nullable(), name })
+export const objectRefSchema = z.object({
+  kind: z.enum(Object.keys(kinds) as Kind[]),
+  namespace: name.nullable(),
+  name,
+})
 export type ObjectRef = z.infer<typeof objectRefSchema>
 
 /** `Secret kube-system/cilium-ipsec-keys` */

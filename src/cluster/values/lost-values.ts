@@ -151,22 +151,21 @@ export const tunnelPortOf = (facts: Facts, planned: number): number => {
 export function valuesKept(facts: Facts, cilium: CiliumSettings): Finding[] {
   const config = configOf(facts)
   if (config === null) return []
-  const here = valuesKeptCheck
   const lost = lostValues(facts, cilium.allowClearText === true)
   const port = tunnelPortOf(facts, cilium.tunnelPort)
   const usesPortmap = config['cni-chaining-mode'] === 'portmap' || lost['cni.chainingMode'] !== undefined
   const found = [
-    Object.keys(lost).length > 0 && here.blocks(lostText(lost), `${repairOf(lost)}: ${restartAgents}`),
+    Object.keys(lost).length > 0 && valuesKeptCheck.blocks(lostText(lost), `${repairOf(lost)}: ${restartAgents}`),
     hasVxlan(config) &&
       port !== cilium.tunnelPort &&
-      here.warns(
+      valuesKeptCheck.warns(
         `Cilium no longer has tunnelPort: ${cilium.tunnelPort}, so its tunnel has moved to UDP ${port}`,
         `moving the tunnel back would cut the nodes off from each other again. Let your firewalls treat ${port} as they treat ${cilium.tunnelPort}, and set cilium.tunnelPort: ${port} in the inventory`,
       ),
     usesPortmap &&
       facts.kube.cilium.chart !== null &&
       linkOf(installedValues(facts)) === undefined &&
-      here.warns(
+      valuesKeptCheck.warns(
         `Cilium lacks the init container for portmap: ${harmWithout(['extraInitContainers'])}`,
         'take extraInitContainers from the files of an earlier migrate export, or add the plugin by hand on each new node: docs/after-the-move.md#new-nodes',
       ),
@@ -176,5 +175,5 @@ export function valuesKept(facts: Facts, cilium: CiliumSettings): Finding[] {
         'in Cilium\'s values, change "cni-config: |" to "cni-config: |-". If K3s manages the release: kubectl -n kube-system edit helmchart cilium',
       ),
   ].filter((one) => one !== false)
-  return orFine(found, here, 'yes')
+  return orFine(found, valuesKeptCheck, 'yes')
 }

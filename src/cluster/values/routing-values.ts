@@ -5,7 +5,8 @@ import { FailedError } from '../../base/errors.ts'
 import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import { type RoutingMode, stageOf } from '../cilium/health.ts'
-import { taken } from './paths.ts'
+import { servesServices } from './datapath.ts'
+import { isOn, taken } from './paths.ts'
 
 const valuesSchema = z.looseObject({
   routingMode: z.string().nullish(),
@@ -63,7 +64,7 @@ export function withRouting(
   { mode, podCidr, podCidr6, isKept, tunnelPort, isVxlan, kubeProxyReplacement }: RoutingWanted,
 ): string {
   const now = read(values)
-  const isOther = kubeProxyReplacement !== undefined && kubeProxyReplacement !== replacesKubeProxy(now)
+  const isOther = kubeProxyReplacement !== undefined && kubeProxyReplacement !== servesServices(now)
   // Values that leave the tunnel to the chart's default go back to that.
   const isDefault = mode === 'tunnel' && !now.tunnelProtocol
   const lacksPort = mode === 'tunnel' && now.routingMode === 'native' && !now.tunnelPort
@@ -88,7 +89,7 @@ export function withServices(values: string, { socketLB, nodePort, ...rest }: Se
   const now = read(values)
   return edited(values, {
     ...rest,
-    ...(!replacesKubeProxy(now) && { socketLB: { ...socketLB, ...now.socketLB } }),
+    ...(!servesServices(now) && { socketLB: { ...socketLB, ...now.socketLB } }),
     ...(nodePort !== undefined && { nodePort: { ...now.nodePort, ...nodePort } }),
   })
 }
@@ -152,9 +153,6 @@ export function edited(values: string, edits: Readonly<Record<string, unknown>>)
   return rewritten(values, Object.fromEntries(wanted))
 }
 
-const isTrue = (value: boolean | string | null | undefined): boolean => String(value ?? false) === 'true'
-const replacesKubeProxy = (values: Values): boolean => isTrue(values.kubeProxyReplacement)
-
 /** How the values set up routing. What they leave out has the chart's default. */
 export function routingOf(values: string): { mode: RoutingMode; tunnelPort: number; strategy: string } {
   const { routingMode, tunnelPort, updateStrategy } = read(values)
@@ -171,9 +169,9 @@ export function routingConfig(values: string): Record<string, string | null> {
   const { mode } = routingOf(values)
   return {
     'routing-mode': mode,
-    'auto-direct-node-routes': String(isTrue(all.autoDirectNodeRoutes)),
+    'auto-direct-node-routes': String(isOn(all, 'autoDirectNodeRoutes')),
     'ipv4-native-routing-cidr': all.ipv4NativeRoutingCIDR || null,
-    'kube-proxy-replacement': String(replacesKubeProxy(all)),
+    'kube-proxy-replacement': String(servesServices(all)),
   }
 }
 

@@ -49,12 +49,9 @@ export function withTrimmedCniConfig(values: Values): Values {
 export function withoutSafeguards(text: string, safeguarding: readonly string[]): unknown {
   const values: unknown = parseYaml(text)
   if (typeof values !== 'object' || values === null) return values
-  const rest = {
-    ...safeguarding.reduce((left, path) => withValue(left, path, undefined), withTrimmedCniConfig(values as Values)),
-  }
+  const trimmed = withTrimmedCniConfig(values as Values)
+  const rest = { ...safeguarding.reduce((left, path) => withValue(left, path, undefined), trimmed) }
   if (linkOf(rest) === undefined) return rest
   const others = otherInitContainers(rest)
-  rest.extraInitContainers = others
-  if (others.length === 0) delete rest.extraInitContainers
-  return rest
+  return withValue(rest, 'extraInitContainers', others.length === 0 ? undefined : others)
 }

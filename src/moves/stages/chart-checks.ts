@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { releaseOf } from '../../changes/release/release-change.ts'
-import { agentRules, type Problem } from '../../cluster/chart/agent-rules.ts'
+import { agentProblems, type Problem } from '../../cluster/chart/agent-rules.ts'
 import { nodeProblems } from '../../cluster/chart/node-rules.ts'
 import { kernelHasBtf } from '../../cluster/cilium/kernel-checks.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
@@ -284,9 +284,7 @@ export const agentsTakeValues: Rule = {
       ({ path, level }) => level === 'blocks' && ['tunnel', 'kubeProxyReplacement'].includes(path),
     )
     const problemsOf = (set: ValueSet) => [
-      ...agentRules
-        .filter(({ holdsIn, isBroken }) => holdsIn?.(set.version) !== false && isBroken(set.asRun))
-        .map((rule) => ({ ...rule, what: `${rule.what} (${rule.source})` })),
+      ...agentProblems(set.asRun, set.version),
       ...overridden(run, set),
       ...notJudged(set),
     ]
