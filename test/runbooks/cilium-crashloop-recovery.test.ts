@@ -80,7 +80,8 @@ test('a restart of K3s that would rename a node blocks until that is accepted, a
 
 test('the plan can be read: who is silent and why, what is looked at then, and how long is waited', () => {
   const text = wholeText(planned(incident()), 400)
-  expect(text).toMatch(/^ +- s1, s2: the node is unreachable \(NODE: no answer in 10 s\)/m)
+  for (const name of ['s1', 's2'])
+    expect(text).toContain(`- ${name}: the node is unreachable (${name}: no answer in 10 s)`)
   expect(text).toContain('power-cycle the node')
   expect(text).toMatch(/cilium-leftovers +Remove Cilium's .* and files +s1\? s2\? s3\? a1\? /)
   expect(text).toContain('s1, s2, s3, a1: the changes are not yet known')

@@ -5,7 +5,6 @@ import type { LabelSelector } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
 import { freeAddressIn, isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { trialRuns } from '../../model/rules/effects.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf, withAccepted } from '../../model/steps/finding.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
@@ -142,12 +141,12 @@ export const correctionsStillFit: Rule = {
     'policy-opens:NAMESPACE/NAME': 'that correction allows pods or nodes that your own policies forbid',
     'policy-closes:NAMESPACE/NAME': 'that correction isolates a pod that none of your policies isolates',
   },
-  about: ['ends-trial'],
+  about: ['switches-pods', 'ends-trial'],
   reads: ['kube', 'unit', 'k3s', 'host', 'network'],
-  when: trialRuns,
+  when: ({ effects }) => effects.has('ends-trial') && !effects.has('corrects-policies'),
   find: correctionsUpToDate,
   reason:
-    'A correction does not follow an edit of its policy, so it [goes on allowing](../policies.md#change-a-corrected-policy) what you have closed in the trial.',
+    'A correction does not follow an edit of its policy, so it [goes on allowing](../policies.md#change-a-corrected-policy) what you have closed since.',
   remedy: 'Tighten or delete the correction too.',
   restsOn: {
     seen: 'an egress policy was narrowed from `0.0.0.0/0` to one network, and its pod still reached other pods',
