@@ -65,7 +65,11 @@ export async function untilStopped<Result>(
   work: () => Promise<Result>,
 ): Promise<Result> {
   if (stop?.aborted) throw new WaitStopped()
-  return await unlessAborted(stop, work(), () => Promise.reject(new WaitStopped()))
+  const stopped = () => Promise.reject(new WaitStopped())
+  // The work may notice the signal first, and fail.
+  return await unlessAborted(stop, work(), stopped).catch((error) =>
+    stop?.aborted ? stopped() : Promise.reject(error),
+  )
 }
 
 /** Where signals come from, such as `process`. */

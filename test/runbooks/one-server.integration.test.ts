@@ -60,7 +60,8 @@ function linesWith(words: RegExp, plan: Plan): string[] {
   const steps = plan.steps.map((step, index) => ({ ...step, stepId: `step-${index}` }))
   const shown = { ...plan, steps }
   const text = planText(shown, screen) + changesText(shown, steps.filter(mayChange), screen) + planMarkdown(shown)
-  return text.split('\n').filter((line) => words.test(line))
+  // Like those of steps, the ids of rules are the same for all clusters.
+  return text.split('\n').filter((line) => words.test(line.replace(/rules\.md#\S+/, '')))
 }
 
 test('every runbook is tried here', () => {
