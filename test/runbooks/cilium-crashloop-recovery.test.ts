@@ -83,7 +83,7 @@ test('the plan can be read: who is silent and why, what is looked at then, and h
   for (const name of ['s1', 's2'])
     expect(text).toContain(`- ${name}: the node is unreachable (${name}: no answer in 10 s)`)
   expect(text).toContain('power-cycle the node')
-  expect(text).toMatch(/cilium-leftovers +Remove Cilium's .* and files +s1\? s2\? s3\? a1\? /)
+  expect(text).toMatch(/cilium-leftovers +Remove Cilium's .* and files \(s1\? s2\? s3\? a1\?, /)
   expect(text).toContain('s1, s2, s3, a1: the changes are not yet known')
   expect(text).toContain('try every 2 s for at most 60 min')
 })

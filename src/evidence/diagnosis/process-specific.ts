@@ -1,4 +1,4 @@
-import { destinationText } from '../../traffic/probes/pairs.ts'
+import { destinationText, isPod } from '../../traffic/probes/pairs.ts'
 import type { Evidence, PodNetwork } from '../baseline/evidence.ts'
 import { workloadOfPod } from '../baseline/observed/failures.ts'
 import { type Advice, type Detail, type Found, notFound, type Point, point, type Rule } from './diagnosis.ts'
@@ -11,7 +11,6 @@ import {
   isByAddress,
   isInCluster,
   isIntermittent,
-  isPod,
   isSelected,
   shareText,
   tally,

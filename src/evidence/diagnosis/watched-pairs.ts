@@ -1,3 +1,4 @@
+import { isPod } from '../../traffic/probes/pairs.ts'
 import type { Evidence, Series } from '../baseline/evidence.ts'
 import { blockLength, blocksOf } from '../statistics/blocks.ts'
 import { type Proportion, proportionOfBlocks } from '../statistics/intervals.ts'
@@ -59,7 +60,6 @@ export const tally = (pairs: readonly WatchedPair[]): Tally => ({
 })
 
 /** `namespace/pod`, as opposed to a node, a Service, a DNS name or an external address. */
-export const isPod = (end: string): boolean => !end.includes(':')
 
 /** Connects to an address, so DNS has no part in it. */
 export const isByAddress = ({ series }: WatchedPair): boolean => series.kind !== 'dns' && series.sort !== 'dns'

@@ -178,3 +178,6 @@ export const nodeAt = ({ kube }: Facts, address: string | null): string | undefi
   kube.nodes.find(({ internalIp }) => internalIp === address)?.name
 
 export const podOf = ({ kube }: Facts, name: string) => kube.pods.find((pod) => namespacedName(pod) === name)
+
+/** Every other end of a pair begins with its kind, such as `service:`. */
+export const isPod = (end: string): boolean => !end.includes(':')
