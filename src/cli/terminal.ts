@@ -65,7 +65,7 @@ function discardTypedAhead(): void {
 }
 
 /** @param signal ends an open question, like Ctrl-C */
-export function promptAsk(signal = new AbortController().signal): Ask {
+export function promptAsk(signal: AbortSignal = new AbortController().signal): Ask {
   return {
     async select(message, choices) {
       const { select } = await prompts()

@@ -129,7 +129,7 @@ export class Journal {
   readonly entries: JournalEntry[]
   readonly #failure = new AbortController()
   /** Aborted by the first failure, so that running tasks stop as well. */
-  readonly failure = this.#failure.signal
+  readonly failure: AbortSignal = this.#failure.signal
   readonly #store: JournalStore
   readonly #clock: Clock
   #head: string

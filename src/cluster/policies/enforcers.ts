@@ -7,6 +7,7 @@ import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { isOnK3sRange } from '../cilium/kept-range.ts'
 import { assumedForPolicies, matchesPodsByCidr, takesEverythingForWorld } from '../cilium/release-table.ts'
 import { devicesOf, type Link } from '../values/devices.ts'
+import { isOn } from '../values/paths.ts'
 import { apiServers } from './node-addresses.ts'
 
 /*
@@ -66,7 +67,7 @@ export function ciliumWith({ version, move, values }: CiliumSettings): Enforcer 
     bothWays: false,
     narrowestDecides: false,
     unknownPortOpens: false,
-    sctp: Object(values.sctp).enabled === true,
+    sctp: isOn(values, 'sctp.enabled'),
     inRange(what, address, cidr) {
       if (what === 'other') return isInCidr(address, cidr)
       if (!inCluster[what] || (worldOnly && /\/0$/.test(cidr))) return false

@@ -16,7 +16,6 @@ import {
 import { isLinux72, releaseWithout, versionsOf } from '../cilium/releases.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
-import { blocksOf } from '../policies/ends.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 import { nodesSpared, noKnownBug, protectingValues, type Release } from './node-addresses.ts'
 import { valueAt } from './value-checks.ts'
@@ -29,7 +28,13 @@ const onlyLocalCluster = 'clustermesh.policyDefaultLocalCluster'
 function widenedPolicies({ kube }: Facts, { version, values }: Release): string[] {
   // Only the name of the local cluster, which Cilium then adds to every peer, turns an ipBlock into a selector.
   if ((valueAt(values, onlyLocalCluster) ?? selectsLocalClusterByDefault(version)) === false) return []
-  return kube.policies.filter((policy) => blocksOf(policy).length > 0).map(namespacedName)
+  return kube.policies
+    .filter(({ spec }) =>
+      [...spec.ingress.flatMap(({ from }) => from), ...spec.egress.flatMap(({ to }) => to)].some(
+        ({ ipBlock }) => ipBlock !== null,
+      ),
+    )
+    .map(namespacedName)
 }
 
 /** How to get a release without this fault. */

@@ -4,8 +4,6 @@ import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, type Check, firstFew } from '../../model/steps/finding.ts'
-import { namespacedName } from '../pods/namespaced-name.ts'
-import { ruleName } from '../policies/cilium-rules.ts'
 import type { Values } from './paths.ts'
 import { keysThatSet } from './switches.ts'
 import { valueAt } from './value-checks.ts'
@@ -50,7 +48,11 @@ export function policiesStayOn(
   const cause = `${whereIs(path)}: with ${path}: ${JSON.stringify(valueAt(end, path))}, Cilium enforces no NetworkPolicy`
   const ofCilium = opensAll(path) ? (kube.cilium.rules ?? []) : []
   const ofKubernetes = before.length === 0 ? kube.policies : []
-  const names = [...new Set([...ofKubernetes.map(namespacedName), ...ofCilium.map(ruleName)])]
+  const names = [
+    ...new Set(
+      [...ofKubernetes, ...ofCilium].map(({ namespace, name }) => (namespace ? `${namespace}/${name}` : name)),
+    ),
+  ]
   if (names.length === 0) return [stayOn.notes(`${cause}. The cluster has none today`)]
   return [
     stayOn.harms(

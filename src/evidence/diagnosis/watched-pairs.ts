@@ -59,8 +59,6 @@ export const tally = (pairs: readonly WatchedPair[]): Tally => ({
   failed: pairs.reduce((sum, { failures }) => sum + failures.length, 0),
 })
 
-/** `namespace/pod`, as opposed to a node, a Service, a DNS name or an external address. */
-
 /** Connects to an address, so DNS has no part in it. */
 export const isByAddress = ({ series }: WatchedPair): boolean => series.kind !== 'dns' && series.sort !== 'dns'
 

@@ -179,5 +179,5 @@ export const nodeAt = ({ kube }: Facts, address: string | null): string | undefi
 
 export const podOf = ({ kube }: Facts, name: string) => kube.pods.find((pod) => namespacedName(pod) === name)
 
-/** Every other end of a pair begins with its kind, such as `service:`. */
+/** `namespace/pod`, as opposed to a node, a Service, a DNS name or an external address. */
 export const isPod = (end: string): boolean => !end.includes(':')
