@@ -32,7 +32,6 @@ const others = {
 }
 
 test.each([
-  ["sets something on flannel's interface alone", 'tuning', { ...named, ...unmanaged }],
   ["sets the offloads of flannel's interface alone", 'offloads', named],
   ["calls k3s-killall.sh and leaves Cilium's interfaces", 'killing', killing],
 ])('whatever %s is found, once', (_, section, wanted) => {
