@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest'
 import { blindMs, Story, siteAt, storyOf } from './edits/story.ts'
 
-// In 79 and 97, the edit comes while a step waits.
-test.each([1, 2, 3, 4, 79, 97])('story %d: no edit comes to harm, and one yes leads to flannel', async (seed) => {
+// The last three have each found a fault.
+test.each([1, 2, 3, 79, 97, 403])('story %d: no edit comes to harm, and one yes leads to flannel', async (seed) => {
   const { faults, told } = await storyOf(seed)
   expect(faults, told.join('\n')).toEqual([])
 })

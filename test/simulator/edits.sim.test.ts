@@ -28,6 +28,7 @@ describe('after a "no" at the commit', async () => {
   test.each([
     ['edits the Corefile', '"manifest-applied:coredns.yaml"'],
     ['tightens a corrected policy', '"policy-opens:shop/by-address-pods-out"'],
+    ['prunes the corrections', '"policy-closes:shop/by-address"'],
     ['loses a member of etcd', 'etcd'],
   ])('the owner %s, and the resume stops before the commit', async (edit, words) => {
     expect(answered).toMatch('stopped before: End the trial')

@@ -1,7 +1,9 @@
 /** Whether the NetworkPolicies mean the same once the pods are on Cilium. Pure. */
+
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import { trialRuns } from '../../model/rules/effects.ts'
 import type { Rule, Situation } from '../../model/rules/rule.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { asBeforeMove } from '../cilium/before-move.ts'
@@ -16,6 +18,7 @@ import {
   policiesSame,
   sameConnections,
 } from './checks.ts'
+import type { Correction } from './correction.ts'
 import { callersStayAdmitted } from './node-port-calls.ts'
 import { nodePortsSame } from './node-ports.ts'
 import { sameClients } from './outside-clients.ts'
@@ -42,6 +45,15 @@ function differences(now: Facts, run: Situation): Finding[] {
   )
 }
 
+const correctedBy = ({ made }: Situation): string[] =>
+  made.flatMap(({ change }): Correction[] => Object(change).corrections ?? []).map(({ policy }) => policy)
+
+/** In the trial, an owner writes new policies for Cilium. Only those that the run has corrected must keep their meaning. */
+function correctionsLost(now: Facts, run: Situation): Finding[] {
+  const corrected = new Set(correctedBy(run))
+  return differences(now, run).filter(({ accept }) => accept?.some((name) => corrected.has(name.replace(/^.*:/, ''))))
+}
+
 const toRange = (cidr: string) => ({
   name: 'out',
   spec: {
@@ -62,15 +74,16 @@ export const policiesMeanTheSame: Rule = {
     'correction-unprotected:NAMESPACE/NAME':
       'K3s is older than 1.30, so nothing stops [a change of that policy](../policies.md#change-a-corrected-policy) that its corrections would defeat',
   },
-  about: ['switches-pods'],
+  about: ['switches-pods', 'ends-trial'],
   step: 'policies-same',
-  ...asBeforeMove(['kube', 'unit', 'k3s', 'host', 'network'], (now, run) => [
-    ...differences(now, run),
-    ...hostNetworkPeers(now),
-    pingUnderPolicies(now),
-  ]),
+  when: (run) => !trialRuns(run) || correctedBy(run).length > 0,
+  ...asBeforeMove(['kube', 'unit', 'k3s', 'host', 'network'], (now, run) =>
+    trialRuns(run)
+      ? correctionsLost(now, run)
+      : [...differences(now, run), ...hostNetworkPeers(now), pingUnderPolicies(now)],
+  ),
   reason:
-    'Cilium reads some NetworkPolicies differently from kube-router. The run [corrects](../policies.md#corrections) what it can, early and once. So a policy that is written later stops the switch too, as does a correction that a pipeline has undone.',
+    'Cilium reads some NetworkPolicies differently from kube-router. The run [corrects](../policies.md#corrections) what it can, early and once. So a policy that is written later stops the switch too, as does a correction that a pipeline has undone. In the trial, that stops the commit.',
   remedy: 'Name pods by their labels, and let a range cover all nodes or none.',
   restsOn: {
     source: 'kube-router v2.12.1, pkg/controllers/netpol/policy.go; Cilium v1.19.6, pkg/policy/types/selector.go',
