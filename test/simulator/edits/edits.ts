@@ -68,7 +68,9 @@ export const edits = {
   'prunes the corrections'({ state }) {
     for (const key of correctionsOf(state, 'by-address')) delete state.objects[key]
     const goesOn = [switches(state), commits(state)]
-    return () => goesOn.some((one) => one()) && correctionsOf(state, 'by-address').length === 0
+    // Once the owner has taken the range out of the policy, it needs no correction.
+    const hasRange = () => state.objects['NetworkPolicy shop/by-address'].spec.egress.length > 0
+    return () => goesOn.some((one) => one()) && hasRange() && correctionsOf(state, 'by-address').length === 0
   },
   'tightens a corrected policy'({ state }) {
     state.objects['NetworkPolicy shop/by-address'] = { ...byAddress, spec: { ...byAddress.spec, egress: [] } }
