@@ -1,5 +1,6 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
+import { countsIn } from '../evidence/baseline/compare-periods.ts'
 import type { Evidence, Series } from '../evidence/baseline/evidence.ts'
 import { diagnose } from '../evidence/diagnosis/diagnose.ts'
 import { blockLength, blocksOf } from '../evidence/statistics/blocks.ts'
@@ -72,14 +73,9 @@ function failedShare(list: readonly Series[]) {
 }
 
 /** Packets are refused in bursts, so they are counted in parts of one minute, or of a tenth of a shorter watch. */
-export function refusalRate({ fromMs, untilMs }: Evidence, increments: readonly (readonly [number, number])[]): Rate {
-  const partMs = Math.min(60_000, Math.max(1, untilMs - fromMs) / 10)
-  const counts = Array.from({ length: Math.max(1, Math.floor((untilMs - fromMs) / partMs)) }, () => 0)
-  for (const [atMs, count] of increments) {
-    const part = Math.max(0, Math.min(counts.length - 1, Math.floor((atMs - fromMs) / partMs)))
-    counts[part] = (counts[part] ?? 0) + count
-  }
-  return rateOfParts(counts, partMs)
+export function refusalRate(evidence: Evidence, increments: readonly (readonly [number, number])[]): Rate {
+  const partMs = Math.min(60_000, Math.max(1, evidence.untilMs - evidence.fromMs) / 10)
+  return rateOfParts(countsIn(evidence, increments, partMs), partMs)
 }
 
 /** The pod, its node, its packets and their rate. The most first. */

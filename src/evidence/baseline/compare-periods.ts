@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { type Block, sum } from '../statistics/blocks.ts'
+import { type Block, merged } from '../statistics/blocks.ts'
 import { compareCounts, sumsOf } from '../statistics/comparisons.ts'
 import {
   bothProportions,
@@ -122,16 +122,8 @@ function failuresBySecond(evidence: Evidence, ids: ReadonlySet<string>): Block[]
   return parts.filter(({ tries }) => tries > 0)
 }
 
-const partsOf = ({ fromMs, untilMs }: Evidence) => Math.max(0, Math.floor((untilMs - fromMs) / partMs))
-
-/** Joins this many parts to one block. The last block also gets the rest. */
-function merged(parts: readonly Block[], length: number): Block[] {
-  const count = Math.max(1, Math.floor(parts.length / length))
-  return Array.from({ length: count }, (_, index) => {
-    const some = parts.slice(index * length, index === count - 1 ? undefined : (index + 1) * length)
-    return { hits: sum(some.map(({ hits }) => hits)), tries: sum(some.map(({ tries }) => tries)) }
-  })
-}
+const partsOf = ({ fromMs, untilMs }: Evidence, lengthMs = partMs) =>
+  Math.max(0, Math.floor((untilMs - fromMs) / lengthMs))
 
 function compareRejects(before: Evidence, after: Evidence): Found<Rate> | null {
   const [was, is] = [rejectsBySecond(before), rejectsBySecond(after)]
@@ -146,10 +138,19 @@ function compareRejects(before: Evidence, after: Evidence): Found<Rate> | null {
 /** null: no node was sampled. */
 function rejectsBySecond(evidence: Evidence): number[] | null {
   const sampled = evidence.rejects.filter(({ samplesMs }) => samplesMs.length > 1)
-  const parts = new Array<number>(partsOf(evidence)).fill(0)
-  if (sampled.length === 0 || parts.length === 0) return null
-  for (const [atMs, packets] of sampled.flatMap(({ rejects }) => rejects.flatMap(({ increments }) => increments))) {
-    const part = Math.min(parts.length - 1, Math.max(0, Math.floor((atMs - evidence.fromMs) / partMs)))
+  const increments = sampled.flatMap(({ rejects }) => rejects.flatMap((pod) => pod.increments))
+  return sampled.length === 0 || partsOf(evidence) === 0 ? null : countsIn(evidence, increments, partMs)
+}
+
+/** The packets that were rejected in each part of a period. The last part also gets the rest. */
+export function countsIn(
+  evidence: Evidence,
+  increments: readonly (readonly [number, number])[],
+  lengthMs: number,
+): number[] {
+  const parts = new Array<number>(Math.max(1, partsOf(evidence, lengthMs))).fill(0)
+  for (const [atMs, packets] of increments) {
+    const part = Math.min(parts.length - 1, Math.max(0, Math.floor((atMs - evidence.fromMs) / lengthMs)))
     parts[part] = (parts[part] ?? 0) + packets
   }
   return parts

@@ -1,35 +1,18 @@
 import { combinationln } from 'jstat'
 import { z } from 'zod'
+import { runsOf } from '../statistics/blocks.ts'
 import { countSchema, proportion, proportionSchema } from '../statistics/intervals.ts'
 import type { Series } from './evidence.ts'
 
 export type SeriesAttempt = Series['attempts'][number]
 
-/** Consecutive attempts that failed. */
-interface Burst {
-  startMs: number
-  /** Until the next good attempt began, or until the last failed one ended. */
-  lengthMs: number
-}
-
-export function burstsOf(attempts: readonly SeriesAttempt[], isBad: (attempt: SeriesAttempt) => boolean): Burst[] {
-  const bursts: Burst[] = []
-  let open: Burst | undefined
-  for (const attempt of attempts) {
-    const [atMs, durationMs] = attempt
-    if (!isBad(attempt)) {
-      if (open) open.lengthMs = atMs - open.startMs
-      open = undefined
-      continue
-    }
-    if (!open) {
-      open = { startMs: atMs, lengthMs: 0 }
-      bursts.push(open)
-    }
-    open.lengthMs = atMs + durationMs - open.startMs
-  }
-  return bursts
-}
+/** Consecutive attempts that failed. A burst lasts until the next good attempt began, or until the last failed one ended. */
+export const burstsOf = (attempts: readonly SeriesAttempt[], isBad: (attempt: SeriesAttempt) => boolean) =>
+  runsOf(attempts.map(isBad)).map(([first, next]) => {
+    const [startMs = 0] = attempts[first] ?? []
+    const [lastMs = 0, durationMs = 0] = attempts[next - 1] ?? []
+    return { startMs, lengthMs: (attempts[next]?.[0] ?? lastMs + durationMs) - startMs }
+  })
 
 export const burstSummarySchema = z.object({
   bursts: countSchema,
@@ -40,7 +23,7 @@ export const burstSummarySchema = z.object({
 })
 export type BurstSummary = z.infer<typeof burstSummarySchema>
 
-export function summarizeBursts(bursts: readonly Burst[]): BurstSummary | null {
+export function summarizeBursts(bursts: ReturnType<typeof burstsOf>): BurstSummary | null {
   if (bursts.length === 0) return null
   const lengths = bursts.map(({ lengthMs }) => lengthMs)
   const gaps = bursts.slice(1).map(({ startMs }, index) => {

@@ -1,3 +1,5 @@
+import { joined } from './spans.ts'
+
 /** Consecutive tries taken together: `hits` of `tries`. */
 export interface Block {
   hits: number
@@ -6,16 +8,11 @@ export interface Block {
 
 export const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0)
 
-/** The length of each run of hits. */
-function runsOfHits(hits: readonly boolean[]): number[] {
-  const lengths: number[] = []
-  for (const [at, hit] of hits.entries()) {
-    if (!hit) continue
-    if (at > 0 && hits[at - 1]) lengths[lengths.length - 1] = (lengths.at(-1) ?? 0) + 1
-    else lengths.push(1)
-  }
-  return lengths
-}
+/** Each run of hits, by the index of its first try and of the one after its last. */
+export const runsOf = (hits: readonly boolean[]) =>
+  joined(hits.flatMap((hit, at) => (hit ? [[at, at + 1] as const] : [])))
+
+const runsOfHits = (hits: readonly boolean[]): number[] => runsOf(hits).map(([first, next]) => next - first)
 
 export const longestRun = (hits: readonly boolean[]): number => Math.max(0, ...runsOfHits(hits))
 
@@ -32,22 +29,19 @@ export function blockLength(series: readonly (readonly boolean[])[]): number {
   return Math.ceil((runsInABlock * sum(runs.map((length) => length ** 2))) / sum(runs))
 }
 
-/** Cuts a series into at least one block, of about this many tries each. Every try is in a block. */
-export function blocksOf(hits: readonly boolean[], length: number): Block[] {
-  if (hits.length === 0) return []
-  const count = Math.max(1, Math.floor(hits.length / length))
-  return Array.from({ length: count }, (_, index) =>
-    block(hits, Math.round((index * hits.length) / count), Math.round(((index + 1) * hits.length) / count)),
-  )
+/** Joins about this many parts to one block. Every part is in a block. */
+export function merged(parts: readonly Block[], length: number): Block[] {
+  if (parts.length === 0) return []
+  const count = Math.max(1, Math.floor(parts.length / length))
+  const startOf = (index: number) => Math.round((index * parts.length) / count)
+  return Array.from({ length: count }, (_, index) => totalOf(parts.slice(startOf(index), startOf(index + 1))))
 }
 
-/** Cuts a series into blocks of exactly this many tries. The rest at the end is left out. */
-export function equalBlocks(hits: readonly boolean[], length: number): Block[] {
-  const count = Math.floor(hits.length / length)
-  return Array.from({ length: count }, (_, index) => block(hits, index * length, (index + 1) * length))
-}
-
-const block = (hits: readonly boolean[], from: number, until: number): Block => ({
-  hits: hits.slice(from, until).filter(Boolean).length,
-  tries: until - from,
+export const totalOf = (blocks: readonly Block[]): Block => ({
+  hits: sum(blocks.map(({ hits }) => hits)),
+  tries: sum(blocks.map(({ tries }) => tries)),
 })
+
+const oneTry = (hit: boolean): Block => ({ hits: Number(hit), tries: 1 })
+
+export const blocksOf = (hits: readonly boolean[], length: number): Block[] => merged(hits.map(oneTry), length)

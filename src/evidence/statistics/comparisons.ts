@@ -1,5 +1,5 @@
 import { combinationln } from 'jstat'
-import { blockLength, blocksOf, equalBlocks, longestRun, sum } from './blocks.ts'
+import { blockLength, blocksOf, longestRun, sum } from './blocks.ts'
 import { bothProportions } from './intervals.ts'
 
 /** More blocks take too long to compute. Longer blocks cost little precision. */
@@ -11,7 +11,7 @@ const stateOverRun = 3
 /**
  * Whether the share of hits changed between two series of tries. Tries half a second apart are not independent: what breaks
  * one breaks the next. So if there are two hits in a row, blocks are compared that are longer than the bursts.
- * @returns `p`: of a difference this large if nothing had changed, two-sided. `test`: `exact` is Fisher's, for independent attempts
+ * @returns `p`: of a difference this large if nothing had changed, two-sided
  */
 export function compareShares(before: readonly boolean[], after: readonly boolean[]) {
   const all = before.length + after.length
@@ -19,16 +19,12 @@ export function compareShares(before: readonly boolean[], after: readonly boolea
   const length = independent === 1 ? 1 : Math.max(independent, Math.ceil(all / mostBlocks))
   const [was, is] = bothProportions(blocksOf(before, length), blocksOf(after, length))
   const shares = { before: was, after: is }
-  if (length === 1) return { ...shares, p: fisher(was.hits, was.tries, is.hits, is.tries), test: 'exact' }
-  const shorter = Math.min(before.length, after.length)
-  if (shorter === 0) return { ...shares, p: 1, test: 'blocks' }
-  // The shorter series limits what can be shown, so as few of its tries as possible are left out.
-  const equal = Math.floor(shorter / Math.max(1, Math.floor(shorter / length)))
+  if (length === 1) return { ...shares, p: fisher(was.hits, was.tries, is.hits, is.tries) }
+
   // Counting whichever is rarer, hits or misses, gives the same result and is quicker.
   const rareHits = 2 * (was.hits + is.hits) <= all
-  const counts = (series: readonly boolean[]) =>
-    equalBlocks(series, equal).map(({ hits, tries }) => (rareHits ? hits : tries - hits))
-  return { ...shares, p: blockPermutation(counts(before), counts(after)), test: 'blocks' }
+  const counts = (series: readonly boolean[]) => series.map((hit) => Number(hit === rareHits))
+  return { ...shares, p: compareCounts(counts(before), counts(after), length).p }
 }
 
 /** The longest burst of the other series, if this one is a lasting state. null: it is not. */
@@ -40,16 +36,26 @@ function stateLength(series: readonly boolean[], other: readonly boolean[]): num
 
 /**
  * Whether the number of events in equal parts of time changed between two periods. It compares blocks that are longer than
- * the bursts. A part with more events than the mean belongs to a burst.
+ * the bursts.
+ * @param burstLength in parts. By default, a part with more events than the mean belongs to a burst
  * @returns `length`: how many parts were taken together. `p`: as of `compareShares`
  */
-export function compareCounts(before: readonly number[], after: readonly number[]) {
-  if (before.length === 0 || after.length === 0) return { length: 1, p: 1 }
-  const hits = [before, after].map((counts) => counts.map((count) => count > sum(counts) / counts.length))
+export function compareCounts(
+  before: readonly number[],
+  after: readonly number[],
+  burstLength = blockLength([before, after].map(aboveMean)),
+) {
   const shorter = Math.min(before.length, after.length)
-  const least = Math.max(blockLength(hits), Math.ceil((before.length + after.length) / mostBlocks))
-  const length = Math.max(1, Math.floor(shorter / Math.max(1, Math.floor(shorter / least))))
+  if (shorter === 0) return { length: 1, p: 1 }
+  const least = Math.max(burstLength, Math.ceil((before.length + after.length) / mostBlocks))
+  // The shorter series limits what can be shown, so as few of its parts as possible are left out.
+  const length = Math.floor(shorter / Math.max(1, Math.floor(shorter / least)))
   return { length, p: blockPermutation(sumsOf(before, length), sumsOf(after, length)) }
+}
+
+function aboveMean(counts: readonly number[]): boolean[] {
+  const mean = sum(counts) / counts.length
+  return counts.map((count) => count > mean)
 }
 
 /** Sums of this many parts each. The rest at the end is left out. */

@@ -1,6 +1,6 @@
 import { beta, gamma, studentt } from 'jstat'
 import { z } from 'zod'
-import { type Block, sum } from './blocks.ts'
+import { type Block, sum, totalOf } from './blocks.ts'
 
 export const countSchema = z.int().nonnegative()
 export const probabilitySchema = z.number().min(0).max(1)
@@ -29,8 +29,7 @@ export function proportion(hits: number, tries: number): Proportion {
  *   another series. Absent: a whole block.
  */
 export function proportionOfBlocks(blocks: readonly Block[], triesAsOne?: number): Proportion {
-  const hits = sum(blocks.map((block) => block.hits))
-  const tries = sum(blocks.map((block) => block.tries))
+  const { hits, tries } = totalOf(blocks)
   const count = blocks.length
   if (count === tries) return proportion(hits, tries)
   if (count < 2) return proportionOf(hits, tries, 1)

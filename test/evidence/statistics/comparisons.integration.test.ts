@@ -9,8 +9,7 @@ const never = (tries: number) => new Array<boolean>(tries).fill(false)
 describe('comparing shares', () => {
   test('single failures are compared by the exact test', () => {
     const before = Array.from({ length: 120 }, (_, at) => at % 10 === 0)
-    const { p, test: by, before: share } = compareShares(before, never(120))
-    expect(by).toBe('exact')
+    const { p, before: share } = compareShares(before, never(120))
     expect(p).toBe(fisher(12, 120, 0, 120))
     expect(share.effectiveTries).toBe(120)
   })

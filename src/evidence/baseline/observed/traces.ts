@@ -1,5 +1,7 @@
 /** Follows a connection from node to node, to where its packets were last seen. Pure. */
+
 import type { Facts } from '../../../model/facts/facts.ts'
+import { sum } from '../../statistics/blocks.ts'
 import type { Series } from '../evidence.ts'
 import type { partyFinder } from './ends.ts'
 import type { Heard, SeenOpening } from './listen.ts'
@@ -67,10 +69,7 @@ export function withTraces(all: readonly Series[], heard: Heard, parties: Partie
     const own = sent.get(`${from} ${address} ${port}`) ?? []
     // A slow server ignores a SYN while its queue is full, and the probes themselves may have filled that.
     const resent = own.filter((one) => one.outcome === 'late' && traceOf(one)?.place !== 'server')
-    const late = Math.min(
-      worked,
-      resent.reduce((sum, { count }) => sum + count, 0),
-    )
+    const late = Math.min(worked, sum(resent.map(({ count }) => count)))
     if (worked === attempts.length && late === 0) return tried
     const series = late === 0 ? tried : { ...tried, late }
     const traces = own
@@ -79,7 +78,7 @@ export function withTraces(all: readonly Series[], heard: Heard, parties: Partie
       .flatMap((one) => traceOf(one) ?? [])
     const trace = traces.find(({ refuser }) => refuser !== null) ?? traces[0]
     if (trace) return { ...series, trace }
-    const unseen = attempts.length - own.reduce((sum, { count }) => sum + count, 0)
+    const unseen = attempts.length - sum(own.map(({ count }) => count))
     const staysInside =
       heard.whole.includes(fromNode) &&
       sort !== 'external' &&
