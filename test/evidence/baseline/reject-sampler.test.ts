@@ -74,7 +74,7 @@ test("samples of several commands are joined, with times by the operator's clock
   expect(found.reconcilesMs).toEqual([found.samplesMs[2]])
   expect(Math.abs((found.samplesMs[0] ?? 0) - startMs)).toBeLessThanOrEqual(5_000)
   expect(found.problem).toBeNull()
-  expect(reported.at(-1)).toEqual({ samples: 3, rejects: 7, reconciles: 1 })
+  expect(reported.at(-1)).toEqual({ rejects: 7, reconciles: 1 })
   expect(commands.every((command) => command.mode === 'read')).toBe(true)
   // The CPU time used so far, so that the node keeps to its limit.
   expect(commands.map((command) => JSON.parse(command.stdin).spentMs)).toEqual([0, 10, 20])
