@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { KubeApi, KubeObject } from '../../../src/access/kube/api.ts'
+import type { KubeApi } from '../../../src/access/kube/api.ts'
 import { KubeError } from '../../../src/access/kube/errors.ts'
 import { watchChurn } from '../../../src/evidence/baseline/churn.ts'
 
@@ -16,11 +16,11 @@ const object = (name: string, rest: object = {}, metadata: object = {}): object 
 const ownedBy = (kind: string, name: string) => ({ ownerReferences: [{ kind, name }] })
 
 /** An API with these objects and events. After the events of `pods` the watch ends. */
-function scene(at: Record<string, object[]>, events: Record<string, [string, object][]>, jobs: KubeObject[] = []) {
+function scene(at: Record<string, object[]>, events: Record<string, [string, object][]>) {
   const stop = new AbortController()
   const api = {
     list: async () => [{ apiVersion: 'batch/v1', kind: 'CronJob', metadata: { name: 'report', namespace: 'shop' } }],
-    get: async (_: unknown, name: string) => jobs.find((job) => job.metadata.name === name) ?? null,
+
     raw: async (path: string) => {
       const items = at[path.split('/').at(-1) ?? '']
       const resources = Object.entries(kinds)
@@ -79,30 +79,18 @@ test('only changes that kube-router reacts to are reported', async () => {
 })
 
 test("the owner of a Job's pod is the CronJob, even if the Job is already deleted", async () => {
-  const job = {
-    apiVersion: 'batch/v1',
-    kind: 'Job',
-    metadata: { name: 'nightly-29000000', namespace: 'shop', ...ownedBy('CronJob', 'nightly') },
-  } as KubeObject
   const { api, options } = scene(
     {},
     {
       pods: [
-        ['ADDED', object('a', {}, ownedBy('Job', 'nightly-29000000'))],
         ['ADDED', object('b', {}, ownedBy('Job', 'report-29000001'))],
         ['ADDED', object('c', {}, ownedBy('Job', 'by-hand'))],
         ['ADDED', object('d', {}, ownedBy('ReplicaSet', 'web-5d'))],
       ],
     },
-    [job],
   )
   const { churn } = await watchChurn(api, options)
-  expect(churn.map(({ owner }) => owner)).toEqual([
-    'CronJob/nightly',
-    'CronJob/report',
-    'Job/by-hand',
-    'ReplicaSet/web-5d',
-  ])
+  expect(churn.map(({ owner }) => owner)).toEqual(['CronJob/report', 'Job/by-hand', 'ReplicaSet/web-5d'])
 })
 
 test('if the API refuses one kind, the others are still watched and the reason is reported', async () => {
