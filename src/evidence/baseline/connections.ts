@@ -1,15 +1,13 @@
 import type { Node, Nodes } from '../../access/ssh/node.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
-import { nullIfFailed } from '../../base/errors.ts'
-import { allEnded } from '../../engine/all-ended.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import { onEach } from '../../traffic/flows/nodes.ts'
 import { type Attempt, parseAttempts } from '../../traffic/probes/attempts.ts'
 import type { ChosenPair } from '../../traffic/probes/candidates.ts'
 import { finishProbe, type Pace, probeContinuously, probeFolder, stopProbe } from '../../traffic/probes/continuous.ts'
 import type { Target } from '../../traffic/probes/pairs.ts'
 import type { Series } from './evidence.ts'
 import { claimWatch, removeWatch, type WatchOwner } from './watch-owner.ts'
-import { messageOf } from './watch-time.ts'
 
 const timeoutMs = 30_000
 const pieceBytes = 4 * 1024 * 1024
@@ -62,8 +60,7 @@ export function watchConnections(nodes: Nodes, watch: string, owner: WatchOwner,
 
     /** Attempts since the last call, by the nodes' clocks. If a node does not answer, its attempts come with a later call. */
     async read() {
-      const seen = await allEnded([...started].map((name) => readOn(nodes.get(name)).catch(nullIfFailed)))
-      return seen.filter((one) => one !== null)
+      return (await onEach([...started], (name) => readOn(nodes.get(name)))).done
     },
 
     /**
@@ -73,19 +70,14 @@ export function watchConnections(nodes: Nodes, watch: string, owner: WatchOwner,
     async end(): Promise<{ seen: AttemptsOnNode[]; problems: string[] }> {
       if (ended) return { seen: [], problems: [] }
       ended = true
-      const results = await Promise.allSettled(
-        [...started].map(async (name) => {
-          const node = nodes.get(name)
-          await finishProbe(node, watch, pace)
-          const seen = (await stopProbe(node, watch)) ? await readOn(node) : null
-          await removeWatch(node, watch)
-          return seen
-        }),
-      )
-      return {
-        seen: results.flatMap((result) => (result.status === 'fulfilled' && result.value ? [result.value] : [])),
-        problems: results.flatMap((result) => (result.status === 'rejected' ? [messageOf(result.reason)] : [])),
-      }
+      const { done, problems } = await onEach([...started], async (name) => {
+        const node = nodes.get(name)
+        await finishProbe(node, watch, pace)
+        const seen = (await stopProbe(node, watch)) ? await readOn(node) : null
+        await removeWatch(node, watch)
+        return seen
+      })
+      return { seen: done.filter((one) => one !== null), problems }
     },
   }
 }

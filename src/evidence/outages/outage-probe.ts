@@ -7,6 +7,7 @@ import { makeFolder, writeDurably } from '../../engine/durable-file.ts'
 import type { Clock, Operation } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { mustAnswer, type World } from '../../model/steps/world.ts'
+import { onEach } from '../../traffic/flows/nodes.ts'
 import { talkingPairs } from '../../traffic/flows/talking.ts'
 import { parseAttempts } from '../../traffic/probes/attempts.ts'
 import { choosePairs } from '../../traffic/probes/choose-pairs.ts'
@@ -166,24 +167,17 @@ export function outageProbe(options: OutageProbeOptions) {
      */
     async stop(runId: string, { kube }: Facts): Promise<void> {
       await makeFolder(folder(runId))
-      const results = await Promise.allSettled(
-        nodes.names.map(async (name) => {
-          const file = resultsFile(runId, name)
-          await collectProbe(nodes.get(name), runId, file)
-          const text = kube.reachable ? await readFile(file, 'utf8').catch(nullIfMissing) : null
-          if (text !== null) await writeDurably(file, withoutReplaced(text, kube))
-          await forgetProbe(nodes.get(name), runId)
-        }),
-      )
-      const failures = results.flatMap((result) => (result.status === 'rejected' ? [result.reason] : []))
-      const unexpected = failures.find((failure) => !(failure instanceof MigrateError))
-      if (unexpected !== undefined) throw unexpected
-      if (failures.length > 0)
-        throw new FailedError(`the probe could not be stopped on every node: ${failures.map(String).join('; ')}`)
+      const { problems } = await onEach(nodes.names, async (name) => {
+        const file = resultsFile(runId, name)
+        await collectProbe(nodes.get(name), runId, file)
+        const text = kube.reachable ? await readFile(file, 'utf8').catch(nullIfMissing) : null
+        if (text !== null) await writeDurably(file, withoutReplaced(text, kube))
+        await forgetProbe(nodes.get(name), runId)
+        return null
+      })
+      if (problems.length > 0)
+        throw new FailedError(`the probe could not be stopped on every node: ${problems.join('; ')}`)
     },
-
-    /** The results, after `stop`. */
-    attempts: (runId: string) => readRecordedAttempts(folder(runId)),
   }
 }
 

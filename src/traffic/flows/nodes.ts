@@ -1,4 +1,5 @@
 /** What the recorder and the watcher have in common. */
+
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { KubeFacts } from '../../access/kube/facts.ts'
@@ -7,6 +8,7 @@ import { mustRun, script } from '../../access/ssh/run.ts'
 import { FailedError, MigrateError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { podSuffix } from '../../cluster/pods/workload.ts'
+import { allEnded } from '../../engine/all-ended.ts'
 import type { Clock } from '../../engine/model.ts'
 import type { Naming } from './requests.ts'
 import { parseTable, type Table } from './table.ts'
@@ -34,12 +36,12 @@ export async function onService(
 }
 
 /** A node that fails stops no other. @returns the results, and why some are missing */
-export async function onEach<T extends object>(names: readonly string[], work: (node: string) => Promise<T>) {
+export async function onEach<T extends object | null>(names: readonly string[], work: (node: string) => Promise<T>) {
   const caught = (error: unknown) => {
     if (!(error instanceof MigrateError)) throw error
     return error.message
   }
-  const all = await Promise.all(names.map((node) => work(node).catch(caught)))
+  const all = await allEnded(names.map((node) => work(node).catch(caught)))
   const done = all.filter((one): one is Awaited<T> => typeof one !== 'string')
   return { done, problems: all.filter((one) => typeof one === 'string') }
 }

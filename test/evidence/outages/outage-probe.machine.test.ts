@@ -4,7 +4,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { UnreachableError } from '../../../src/access/ssh/errors.ts'
-import { type OutageProbeOptions, outageProbe } from '../../../src/evidence/outages/outage-probe.ts'
+import {
+  type OutageProbeOptions,
+  outageProbe,
+  readRecordedAttempts,
+} from '../../../src/evidence/outages/outage-probe.ts'
 import { outagesOf, summarize } from '../../../src/evidence/outages/outages.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
 import { measure } from '../../../src/traffic/probes/reachability.ts'
@@ -65,7 +69,7 @@ test('the probe of a run starts once, follows the pods, and leaves only its resu
   await probe.stop('r1', factsWith([port]))
   expect(existsSync(unit)).toBe(false)
   expect(await node.left()).toEqual([])
-  const { attempts, broken } = await probe.attempts('r1')
+  const { attempts, broken } = await readRecordedAttempts(options().folder('r1'))
   expect(broken).toBe(0)
   expect(attempts.length).toBeGreaterThan(3)
   expect(summarize(outagesOf(attempts))).toMatchObject({ working: 1, interrupted: 0 })
