@@ -1,8 +1,7 @@
 import { z } from 'zod'
 import { visible } from '../base/visible.ts'
 import { type Compared, comparePeriods } from '../evidence/baseline/compare-periods.ts'
-import type { Evidence } from '../evidence/baseline/evidence.ts'
-import { cronJobShares, reconcileCauses } from '../evidence/diagnosis/coincidence.ts'
+import { cronJobShares, rewriteRates } from '../evidence/diagnosis/coincidence.ts'
 import type { TestResult, TestStage } from '../evidence/diagnosis/controlled-test.ts'
 import { tenths } from '../evidence/diagnosis/watched-pairs.ts'
 import { probability, withInterval } from './numbers.ts'
@@ -55,14 +54,9 @@ function rateOf<T extends { interval: readonly [number, number] }>(
   }
 }
 
-const perMinute = (count: number, { fromMs, untilMs }: Evidence) =>
-  tenths((60_000 * count) / Math.max(1, untilMs - fromMs))
-const reconciles = (evidence: Evidence) =>
-  perMinute(Math.max(0, ...evidence.rejects.map(({ reconcilesMs }) => reconcilesMs.length)), evidence)
-const changes = (evidence: Evidence) => perMinute(reconcileCauses(evidence).length, evidence)
-
 export function controlledTestReport({ cronJobs, before, during }: TestResult): Report {
   const { failures, rejects, notMeasured } = comparePeriods(before, during)
+  const [was, is] = [rewriteRates(before), rewriteRates(during)]
   return {
     kind: 'controlled-test',
     cluster: before.cluster,
@@ -71,8 +65,8 @@ export function controlledTestReport({ cronJobs, before, during }: TestResult): 
     duringMs: [during.fromMs, during.untilMs],
     failures: rateOf(failures, ({ share }) => share, 100),
     rejects: rateOf(rejects, ({ perHour }) => perHour),
-    reconciles: { before: reconciles(before), during: reconciles(during) },
-    changes: { before: changes(before), during: changes(during) },
+    reconciles: { before: tenths(was.reconciles), during: tenths(is.reconciles) },
+    changes: { before: tenths(was.changes), during: tenths(is.changes) },
     notMeasured,
   }
 }

@@ -45,6 +45,13 @@ export function coincidence(groups: readonly FailuresAndEvents[], watched: Pick<
 export const reconcileCauses = ({ churn }: Evidence) =>
   churn.filter(({ kind, verb }) => kind !== 'Pod' || verb !== 'modified')
 
+/** Per minute: kube-router's rewrites on the node with the most, and the changes that cause them. */
+export function rewriteRates(evidence: Evidence) {
+  const minutes = Math.max(1, evidence.untilMs - evidence.fromMs) / 60_000
+  const reconciles = Math.max(0, ...evidence.rejects.map(({ reconcilesMs }) => reconcilesMs.length))
+  return { reconciles: reconciles / minutes, changes: reconcileCauses(evidence).length / minutes }
+}
+
 /** The CronJobs whose pods were created and deleted, the busiest first. `share`: of all such `changes`, 0 to 1. */
 export function cronJobShares({ churn, facts }: Evidence) {
   const pods = churn.filter(({ kind, verb }) => kind === 'Pod' && verb !== 'modified')

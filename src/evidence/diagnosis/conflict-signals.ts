@@ -38,10 +38,13 @@ const claims = {
 }
 
 const unread = (shown: string): Signal => ({ value: null, warns: undefined, shown })
-const over = (value: number | null | undefined, threshold: number, text: (value: number) => string, why: string) =>
-  value === null || value === undefined
-    ? unread(why)
-    : ({ value, warns: value > threshold, shown: text(value) } satisfies Signal)
+const over = (
+  value: number | null | undefined,
+  threshold: number,
+  text: (value: number) => string,
+  why = 'not read',
+): Signal =>
+  value === null || value === undefined ? unread(why) : { value, warns: value > threshold, shown: text(value) }
 
 const seconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`
 
@@ -62,11 +65,11 @@ function pendingOf(kubeProxy: NodeSignals['kubeProxy']): Signal {
 function signalsOf(node: NodeSignals): Signals {
   const { kubeProxy, xtablesLock, conntrack, cniRestarts, stuckSandboxes, malformedRules } = node
   const rules = Object.values(node.ruleCounts).reduce((sum, count) => sum + count, 0)
-  const restarted = cniRestarts.filter(({ restarts }) => restarts > 0)
+  const restarted = cniRestarts.flatMap(({ pod, restarts }) => (restarts > 0 ? `${pod} ${restarts} times` : []))
   const longest = stuckSandboxes.toSorted((a, b) => b.waitingMs - a.waitingMs)[0]
   return {
     syncTime: over(kubeProxy?.syncP99Ms, thresholds.syncP99Ms, seconds, 'no sync was measured'),
-    syncAge: over(kubeProxy?.lastSyncAgeMs, thresholds.lastSyncAgeMs, seconds, 'not read'),
+    syncAge: over(kubeProxy?.lastSyncAgeMs, thresholds.lastSyncAgeMs, seconds),
     pending: pendingOf(kubeProxy),
     lock: over(
       xtablesLock?.perMinute,
@@ -78,34 +81,19 @@ function signalsOf(node: NodeSignals): Signals {
       conntrack === null ? null : conntrack.count / Math.max(1, conntrack.max),
       thresholds.conntrackShare,
       () => `${conntrack?.count} of ${conntrack?.max}`,
-      'not read',
     ),
-    rules: over(rules, thresholds.rules, String, 'not read'),
-    cniRestarts: {
-      value: restarted.length,
-      warns: restarted.length > 0,
-      shown: restarted.map(({ pod, restarts }) => `${pod} ${restarts} times`).join(', ') || 'none',
-    },
-    sandboxes: {
-      value: longest?.waitingMs ?? 0,
-      warns: (longest?.waitingMs ?? 0) > thresholds.sandboxMs,
-      shown: longest === undefined ? 'none waits' : `${longest.pod} for ${seconds(longest.waitingMs)}`,
-    },
-    malformed: {
-      value: malformedRules.length,
-      warns: malformedRules.length > 0,
-      shown: malformedRules[0] ?? 'none',
-    },
+    rules: over(rules, thresholds.rules, String),
+    cniRestarts: over(restarted.length, 0, () => restarted.join(', ') || 'none'),
+    sandboxes: over(longest?.waitingMs ?? 0, thresholds.sandboxMs, (ms) =>
+      longest ? `${longest.pod} for ${seconds(ms)}` : 'none waits',
+    ),
+    malformed: over(malformedRules.length, 0, () => malformedRules[0] ?? 'none'),
   }
 }
 
-export interface NodeConflict {
-  node: string
-  read: NodeSignals
-  signals: Signals
-}
+export type NodeConflict = ReturnType<typeof conflictsOf>[number]
 
-export const conflictsOf = (evidence: Evidence): NodeConflict[] =>
+export const conflictsOf = (evidence: Evidence) =>
   Object.entries(evidence.signals).map(([node, read]) => ({ node, read, signals: signalsOf(read) }))
 
 /** The node on which a signal is worst. */

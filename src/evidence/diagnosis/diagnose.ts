@@ -85,13 +85,13 @@ export const diagnosesSchema = z.object({
 export type Diagnoses = z.infer<typeof diagnosesSchema>
 
 function diagnosisOf(cause: Cause, explained: readonly Connection[], evidence: Evidence): Found {
-  const { title, what, disproof, source } = cause
+  const { title, what, disproof, source = 'docs/diagnose-and-verify.md#causes', isCertain = () => true } = cause
   return {
     title,
     what,
     where: [...new Set(explained.map(connectionName))],
     sinceMs: null,
-    confidence: explained.some(cause.isCertain) ? 'certain' : 'likely',
+    confidence: explained.some(isCertain) ? 'certain' : 'likely',
     figures: [{ what: 'failed attempts', value: sum(explained.map(failedOf)), unit: 'count' }],
     points: [],
     disproof,

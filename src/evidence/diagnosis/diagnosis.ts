@@ -86,12 +86,14 @@ export interface Rule {
 }
 
 /** A cause that shows in a failing connection alone. Pure. */
-export interface Cause extends Pick<Diagnosis, 'title' | 'what' | 'disproof' | 'source'> {
+export interface Cause extends Pick<Diagnosis, 'title' | 'what' | 'disproof'> {
   id: string
+  /** Absent: the manual's list of causes. */
+  source?: string
   move: MoveEffect
   explains(failing: Connection, evidence: Evidence): boolean
-  /** Only this cause makes a connection fail in that way. */
-  isCertain(failing: Connection): boolean
+  /** Only this cause makes a connection fail in that way. Absent: that is always so. */
+  isCertain?(failing: Connection): boolean
   advice(explained: readonly Connection[], evidence: Evidence): Advice[]
 }
 

@@ -10,7 +10,6 @@ export const hostNetworkTarpit: Cause = {
   what: "The policy allows pods by label, but all those pods use the host network. Their packets come from a node's address, so they reach backends on their own node, and none on other nodes. A proxy waits for such a backend and then tries the next, so its requests are either fast or take seconds.",
   move: 'keeps-it',
   explains: ({ policies }) => policies === 'mean-to-allow',
-  isCertain: () => true,
   disproof: 'the connections still fail after fix 1 is applied',
   advice: (explained, { facts }) =>
     hostNetworkRules({ facts })

@@ -20,17 +20,7 @@ import {
 const fewestFailures = 3
 
 /** A pod whose connections fail, and what to compare it with. */
-interface Suspect {
-  pod: string
-  node: string
-  /** From the pod. */
-  own: readonly WatchedPair[]
-  /** From other pods on the node: to the same targets, or to others if nothing else tried those. */
-  others: readonly WatchedPair[]
-  sameTargets: boolean
-  fromNode: readonly WatchedPair[]
-  network: PodNetwork | undefined
-}
+type Suspect = ReturnType<typeof suspects>[number]
 
 const staysInside = ({ series }: WatchedPair) => series.trace?.place === 'client'
 
@@ -47,7 +37,7 @@ function comparable(pairs: readonly WatchedPair[]): WatchedPair[] {
   return pairs.filter((pair) => isInCluster(pair) || isTriedByOthers(pair))
 }
 
-function suspects(evidence: Evidence): Suspect[] {
+function suspects(evidence: Evidence) {
   const pairs = comparable(expectedPairs(evidence).filter(isByAddress))
   const sources = [...new Set(pairs.map(({ series }) => series.from))].filter(isPod)
   return sources.flatMap((pod) => {
@@ -62,7 +52,9 @@ function suspects(evidence: Evidence): Suspect[] {
     return {
       pod,
       node,
+      /** From the pod. */
       own,
+      /** From other pods on the node: to the same targets, or to others if nothing else tried those. */
       others: toSameTargets.length > 0 ? toSameTargets : neighbours,
       sameTargets: toSameTargets.length > 0,
       fromNode: pairs.filter(({ series }) => series.from === `node:${node}`),

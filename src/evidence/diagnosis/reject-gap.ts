@@ -2,7 +2,7 @@ import type { Evidence } from '../baseline/evidence.ts'
 import { workloadOfPod } from '../baseline/observed/failures.ts'
 import { failedOf } from '../baseline/observed/schema.ts'
 import { burstsOf, summarizeBursts } from '../baseline/patterns.ts'
-import { coincidence, cronJobShares, type FailuresAndEvents, reconcileCauses } from './coincidence.ts'
+import { coincidence, cronJobShares, type FailuresAndEvents, reconcileCauses, rewriteRates } from './coincidence.ts'
 import {
   type Advice,
   confidenceOf,
@@ -28,12 +28,11 @@ import {
   isInCluster,
   isIntermittent,
   isSelected,
-  perHour,
-  perMinute,
   selectedNodes,
   selectedPods,
   shareText,
   tally,
+  tenths,
   type WatchedPair,
 } from './watched-pairs.ts'
 
@@ -247,14 +246,13 @@ function figuresOf(
   affected: readonly WatchedPair[],
   rejects: RejectCounters,
 ): [Figure, ...Figure[]] {
-  const watchedMs = evidence.untilMs - evidence.fromMs
-  const reconciles = evidence.rejects.reduce((most, one) => Math.max(most, one.reconcilesMs.length), 0)
+  const { reconciles, changes } = rewriteRates(evidence)
   return [
     failureRate('failed attempts of the affected connections', affected),
     ...burstFigures(affected),
     { what: 'packets rejected for the affected pods', value: rejects.packets, unit: 'packets' },
-    perMinute('rewrites of the rules on the busiest node', reconciles, watchedMs),
-    perHour('changes that cause a rewrite', reconcileCauses(evidence).length, watchedMs),
+    { what: 'rewrites of the rules on the busiest node', value: tenths(reconciles), unit: '/min' },
+    { what: 'changes that cause a rewrite', value: tenths(60 * changes), unit: '/h' },
     { what: 'NetworkPolicies', value: evidence.facts.kube.policies.length, unit: 'count' },
     ...(rejects.gaps > 0
       ? [{ what: "samples in which a pod's chain had no allow rules", value: rejects.gaps, unit: 'count' } as const]

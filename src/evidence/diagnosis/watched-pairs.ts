@@ -5,23 +5,15 @@ import { type Proportion, proportionOfBlocks } from '../statistics/intervals.ts'
 import type { Figure } from './diagnosis.ts'
 
 /** One attempt that failed. */
-export interface Failure {
-  atMs: number
-  durationMs: number
-  outcome: Series['attempts'][number][2]
-}
+export type Failure = WatchedPair['failures'][number]
 
 /** A pair, and how its attempts ended while the cluster was watched. */
-export interface WatchedPair {
-  series: Series
-  tried: number
-  failures: readonly Failure[]
-}
+export type WatchedPair = ReturnType<typeof watchedPair>
 
 /** A REJECT on the same node answers within microseconds. A busy machine may take longer. */
 const instantMs = 500
 
-export function watchedPair(series: Series): WatchedPair {
+export function watchedPair(series: Series) {
   // Without the source's network namespace, no connection was tried.
   const attempts = series.attempts.filter(([, , outcome]) => outcome !== 'no-netns')
   const failures = attempts
@@ -49,12 +41,7 @@ export const gotError = ({ outcome }: Failure): boolean => outcome === 'refused'
 
 export const gotErrorAtOnce = (failure: Failure): boolean => gotError(failure) && failure.durationMs < instantMs
 
-export interface Tally {
-  tried: number
-  failed: number
-}
-
-export const tally = (pairs: readonly WatchedPair[]): Tally => ({
+export const tally = (pairs: readonly WatchedPair[]) => ({
   tried: pairs.reduce((sum, { tried }) => sum + tried, 0),
   failed: pairs.reduce((sum, { failures }) => sum + failures.length, 0),
 })
@@ -122,18 +109,7 @@ export function failureRate(what: string, pairs: readonly WatchedPair[]): Figure
 }
 
 /** `47 of 120 (39.2 %)` */
-export const shareText = ({ failed, tried }: Tally): string =>
+export const shareText = ({ failed, tried }: ReturnType<typeof tally>): string =>
   `${failed} of ${tried}${tried === 0 ? '' : ` (${tenths((100 * failed) / tried)} %)`}`
-
-export const perMinute = (what: string, count: number, watchedMs: number): Figure => ({
-  what,
-  value: tenths((60_000 * count) / Math.max(1, watchedMs)),
-  unit: '/min',
-})
-export const perHour = (what: string, count: number, watchedMs: number): Figure => ({
-  what,
-  value: tenths((3_600_000 * count) / Math.max(1, watchedMs)),
-  unit: '/h',
-})
 
 export const tenths = (value: number) => Math.round(value * 10) / 10

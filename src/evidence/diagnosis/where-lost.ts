@@ -5,13 +5,11 @@ import { type Connection, failedOf } from '../baseline/observed/schema.ts'
 import type { Advice, Cause } from './diagnosis.ts'
 import { isRefusedByKubeRouter } from './fresh-pods.ts'
 
-const source = 'docs/diagnose-and-verify.md#causes'
-
 /** One command for each Service, with its namespace and name. */
-const forServices = (explained: readonly Connection[], text: string, words: string): Advice[] =>
+const forServices = (explained: readonly Connection[], text: string): Advice[] =>
   [...new Set(explained.flatMap(({ service }) => service ?? []))].slice(0, 3).map((service) => {
     const [namespace, name] = service.split('/')
-    return { text: `${text} of ${service}:`, command: `kubectl -n ${namespace} ${words} ${name}` }
+    return { text: `${text} of ${service}:`, command: `kubectl -n ${namespace} describe service ${name}` }
   })
 
 const nodesOf = (explained: readonly Connection[]) =>
@@ -23,10 +21,8 @@ export const serviceWithoutPods: Cause = {
   what: "Either the Service's selector matches no pod, none of its pods is ready, or none has a port with the name of its targetPort.",
   move: 'keeps-it',
   explains: ({ serviceLacks }) => serviceLacks === 'pods',
-  isCertain: () => true,
   disproof: 'the Service has endpoints while its clients fail',
-  advice: (explained) => forServices(explained, "Compare the pods' labels with the selector", 'describe service'),
-  source,
+  advice: (explained) => forServices(explained, "Compare the pods' labels with the selector"),
 }
 
 export const serverDown: Cause = {
@@ -46,7 +42,6 @@ export const serverDown: Cause = {
       text: 'Find out why the pod failed:',
       command: `kubectl -n ${namespace} events --types=Warning`,
     })),
-  source,
 }
 
 export const wrongPort: Cause = {
@@ -60,9 +55,8 @@ export const wrongPort: Cause = {
   disproof: "`ss -ltn` in the server's pod shows that port",
   advice: (explained) => [
     { text: "Look in the server's log for the port on which it listens." },
-    ...forServices(explained, 'Compare it with the ports', 'describe service'),
+    ...forServices(explained, 'Compare it with the ports'),
   ],
-  source,
 }
 
 export const dnsForbidden: Cause = {
@@ -71,12 +65,10 @@ export const dnsForbidden: Cause = {
   what: 'A policy for egress forbids all that it does not name, DNS included. The pod then resolves no name, not even those of the Services that it may call.',
   move: 'keeps-it',
   explains: (one) => one.policies === 'forbid' && isToClusterDns(one),
-  isCertain: () => true,
   disproof: 'the pod is meant to do without DNS',
   advice: () => [
     { text: "In the client's policy, allow egress to the namespace kube-system on port 53, for UDP and for TCP." },
   ],
-  source,
 }
 
 const dnsErrors: Cause = {
@@ -89,7 +81,6 @@ const dnsErrors: Cause = {
   isCertain: ({ failed }) => failed['dns-error'] !== undefined,
   disproof: 'the same names resolve when you ask that server from its own node',
   advice: () => [{ text: "Read CoreDNS' log:", command: 'kubectl -n kube-system logs -l k8s-app=kube-dns' }],
-  source,
 }
 
 const dnsUpstream: Cause = {
@@ -98,12 +89,10 @@ const dnsUpstream: Cause = {
   what: "If CoreDNS is the client, names outside the cluster do not resolve. By default it forwards them to the servers in the node's resolv.conf. In a cluster that has no such server on purpose, this does no harm.",
   move: 'keeps-it',
   explains: ({ port, trace }) => port === 53 && trace?.place === 'outside',
-  isCertain: () => true,
   disproof: 'that server answers other machines, and not this node',
   advice: (explained) => [
     { text: `Check which DNS servers ${nodesOf(explained)} should use:`, command: 'cat /etc/resolv.conf' },
   ],
-  source,
 }
 
 /** The counters also rise for a pod's other clients, so they decide only where no refusal at all was logged. */
@@ -136,7 +125,6 @@ const betweenNodes: Cause = {
   what: "One node sends the packets, and the other never gets them, or its answers don't come back. Either a firewall closes the tunnel's port, a route to the other node's pods is missing, or the network between the nodes loses packets.",
   move: 'unknown',
   explains: ({ trace }) => trace?.place === 'between',
-  isCertain: () => true,
   disproof: 'the same connections fail between two pods of one node',
   advice: (explained) => [
     {
@@ -144,7 +132,6 @@ const betweenNodes: Cause = {
       command: 'ip route; iptables-save -c | grep -E "DROP|REJECT"; nft list ruleset',
     },
   ],
-  source,
 }
 
 const stoppedOnNode: Cause = {
@@ -161,7 +148,6 @@ const stoppedOnNode: Cause = {
       command: 'iptables-save -c | grep -E "DROP|REJECT"; nft list ruleset; ip route; sysctl net.ipv4.ip_forward',
     },
   ],
-  source,
 }
 
 export const largePackets: Cause = {
@@ -181,7 +167,6 @@ export const largePackets: Cause = {
       command: 'ip link',
     },
   ],
-  source,
 }
 
 /** The first that fits explains a connection. */

@@ -7,8 +7,6 @@ import {
   gotError,
   gotErrorAtOnce,
   isIntermittent,
-  perHour,
-  perMinute,
   shareText,
   watchedPair,
 } from '../../../src/evidence/diagnosis/watched-pairs.ts'
@@ -77,9 +75,7 @@ test('bursts widen the interval, and a few long bursts have none', () => {
   expect(failureRate('', [])).toEqual({ what: '', value: 0, unit: '%' })
 })
 
-test('shares and rates are rounded to tenths', () => {
+test('shares are rounded to tenths', () => {
   expect(shareText({ failed: 47, tried: 120 })).toBe('47 of 120 (39.2 %)')
   expect(shareText({ failed: 0, tried: 0 })).toBe('0 of 0')
-  expect(perMinute('', 9, 60_000)).toMatchObject({ value: 9, unit: '/min' })
-  expect(perHour('', 22, 3_600_000)).toMatchObject({ value: 22, unit: '/h' })
 })
