@@ -28,11 +28,7 @@ interface WatchSignalsOptions extends WatchTime {
 }
 
 /** One reading of kube-proxy's metrics. Time by the node's clock. */
-interface Reading {
-  atMs: number
-  mode: string | null
-  metrics: Metric[]
-}
+type Reading = Awaited<ReturnType<typeof readKubeProxy>>
 
 /** Watches what can slow down or break packet handling on a node. Only reads. `problems` lists what could not be read. */
 export async function watchSignals(node: Node, options: WatchSignalsOptions): Promise<NodeSignals> {
@@ -86,7 +82,7 @@ export async function watchSignals(node: Node, options: WatchSignalsOptions): Pr
   }
 }
 
-async function readKubeProxy(node: Node): Promise<Reading> {
+async function readKubeProxy(node: Node) {
   const { atMs, mode, metrics } = await askBaseline(node, 'read-kube-proxy', {}, { mode: 'read', timeoutMs })
   return { atMs, mode: mode || null, metrics: parseMetrics(metrics) }
 }

@@ -1,4 +1,4 @@
-import type { Attempt, AttemptClass } from '../../traffic/probes/attempts.ts'
+import type { Attempt } from '../../traffic/probes/attempts.ts'
 import { joined } from '../statistics/spans.ts'
 
 /** The first attempts, five seconds, show whether a pair works at all. Nothing is interrupted that early. */
@@ -8,30 +8,9 @@ const firstAttempts = 10
 const gapMs = 2_500
 
 /** A time in which a pair did not connect, although it had before. */
-export interface Outage {
-  /** First attempt that failed. */
-  startMs: number
-  /** First attempt that worked again, or when the source itself went down. null: none worked again. */
-  endMs: number | null
-  /** From startMs to endMs, or to the last attempt. */
-  lengthMs: number
-  /** From the last good attempt before to the first one after, or to the source's end. null: not over. */
-  atMostMs: number | null
-  failedAttempts: number
-  outcomes: AttemptClass[]
-}
+export type Outage = ReturnType<typeof outage>
 
-export interface PairOutages {
-  id: string
-  attempts: number
-  /** False: a policy denies the pair. It may connect while policies are off, and the end of that is no outage. */
-  workedAtFirst: boolean
-  outages: Outage[]
-  longestMs: number
-  totalMs: number
-  /** Times in which its source did not exist, or the node was off. */
-  unmeasured: { startMs: number; endMs: number }[]
-}
+export type PairOutages = ReturnType<typeof ofPair>
 
 /**
  * The outages of each pair, from attempts in any order.
@@ -51,7 +30,7 @@ export function outagesOf(
 const nodeReached = (attempt: Attempt): Attempt =>
   attempt.outcome === 'refused' && attempt.id.includes('>node:') ? { ...attempt, outcome: 'ok' } : attempt
 
-function ofPair(id: string, all: readonly Attempt[], silentFromMs: number | null): PairOutages {
+function ofPair(id: string, all: readonly Attempt[], silentFromMs: number | null) {
   const list = all.filter(isMeasured)
   const workedAtFirst = list.slice(0, firstAttempts).some((attempt) => attempt.outcome === 'ok')
   const isMeant = ({ startMs, endMs }: Outage) =>
@@ -60,10 +39,12 @@ function ofPair(id: string, all: readonly Attempt[], silentFromMs: number | null
   return {
     id,
     attempts: list.length,
+    /** False: a policy denies the pair. It may connect while policies are off, and the end of that is no outage. */
     workedAtFirst,
     outages,
     longestMs: Math.max(0, ...outages.map((outage) => outage.lengthMs)),
     totalMs: outages.reduce((sum, outage) => sum + outage.lengthMs, 0),
+    /** Times in which its source did not exist, or the node was off. */
     unmeasured: gaps(list, all.at(-1)?.atMs ?? 0),
   }
 }
@@ -99,21 +80,23 @@ function outagesIn(all: readonly Attempt[]): Outage[] {
   return outages
 }
 
-function outage(before: Attempt, failed: readonly Attempt[], after: Attempt | undefined, endMs: number | null): Outage {
+function outage(before: Attempt, failed: readonly Attempt[], after: Attempt | undefined, endMs: number | null) {
   const startMs = failed[0]?.atMs ?? before.atMs
   const last = failed.at(-1)
   const untilMs = endMs ?? (last ? last.atMs + last.durationMs : startMs)
   return {
-    startMs,
-    endMs,
+    /** First attempt that failed. */
+    startMs /** First attempt that worked again, or when the source itself went down. null: none worked again. */,
+    endMs /** From startMs to endMs, or to the last attempt. */,
     lengthMs: untilMs - startMs,
+    /** From the last good attempt before to the first one after, or to the source's end. null: not over. */
     atMostMs: endMs === null ? null : (after?.atMs ?? endMs) - before.atMs,
     failedAttempts: failed.length,
     outcomes: [...new Set(failed.map((attempt) => attempt.outcome))],
   }
 }
 
-function gaps(list: readonly Attempt[], untilMs: number): PairOutages['unmeasured'] {
+function gaps(list: readonly Attempt[], untilMs: number) {
   const times = [...list.map((attempt) => attempt.atMs), untilMs]
   return times.flatMap((atMs, index) => {
     const before = times[index - 1]

@@ -2,47 +2,10 @@
 import { isIP } from 'node:net'
 import { FailedError } from '../../base/errors.ts'
 
-export interface Row {
-  client: string
-  server: string
-  protocol: number
-  ipv6?: true
-  port: number
-  /** What the client addressed, if that was translated. */
-  front: { address: string; port: number } | null
-  /** Why Cilium dropped it, or no server accepted it. null: neither. */
-  reason: string | null
-  /** Of a drop: the narrowest range of all policies in which the host outside lies. Absent in rows of 0.11.3. */
-  range?: string
-  /** The address last called, if the server is a network. Absent in rows of earlier releases. */
-  host?: string
-  /** Only in a glance: one of its connections is established. */
-  isOpen?: true
-  answered: boolean
-  masqueraded: boolean
-  firstMs: number
-  lastMs: number
-}
+export type Row = Table['rows'][number]
 
 /** Times are by the operator's clock. */
-export interface Table {
-  node: string
-  fromMs: number
-  untilMs: number
-  /** Until when the node records, if it keeps the table. */
-  goesOnUntilMs: number | null
-  blindMs: number
-  beyondLimits: number
-  /** The watcher has left out flows that the baseline lacks. */
-  isCrowded: boolean
-  /** The last pod that had each address. */
-  pods: { address: string; namespace: string; name: string; sinceMs: number }[]
-  /** Those that Cilium has given the node. */
-  ownAddresses: string[]
-  /** The ports that our probes have tried from each workload. `-`: from the node. */
-  probed: { client: string; port: number }[]
-  rows: Row[]
-}
+export type Table = NonNullable<ReturnType<typeof parseTable>>
 
 const [count, address] = [
   String.raw`(\d{1,15})`,
@@ -74,31 +37,34 @@ const yearS = 365 * 86_400
  * @returns null: the node records nothing
  * @throws FailedError if the node has no table yet, or prints something else
  */
-export function parseTable(node: string, text: string, nowMs: number): Table | null {
+export function parseTable(node: string, text: string, nowMs: number) {
   const [, clockS, endS, keepS] = lines.clock.exec(text) ?? []
   if (clockS === undefined) return null
   const [, firstS, lastS, blindS, beyondLimits] = lines.record.exec(text) ?? []
   if (firstS === undefined) throw new FailedError(`${node}: its table of flows is still empty`, { host: node })
   // A node without a battery boots in 1970.
   const ms = (seconds?: string) => nowMs + Math.max(-yearS, Math.min(yearS, Number(seconds) - Number(clockS))) * 1000
-  const rows = [...text.matchAll(lines.flow)].map(
-    ({ groups: row = {} }): Row => ({
-      client: row.client ?? '',
-      server: row.server ?? '',
-      protocol: Number(row.protocol),
-      ...(row.v6 && { ipv6: true }),
-      port: Number(row.port),
-      front: row.front === undefined ? null : { address: row.front, port: Number(row.frontPort) },
-      reason: row.why?.replaceAll('_', ' ').trim() ?? null,
-      ...(row.range && { range: row.range }),
-      ...(row.host && isIP(row.host) !== 0 && { host: row.host }),
-      ...(row.open && { isOpen: true }),
-      answered: row.answered === '1',
-      masqueraded: row.masqueraded === '1',
-      firstMs: ms(row.first),
-      lastMs: ms(row.last),
-    }),
-  )
+  const rows = [...text.matchAll(lines.flow)].map(({ groups: row = {} }) => ({
+    client: row.client ?? '',
+    server: row.server ?? '',
+    protocol: Number(row.protocol),
+    ...(row.v6 && { ipv6: true as const }),
+    port: Number(row.port),
+    /** What the client addressed, if that was translated. */
+    front: row.front === undefined ? null : { address: row.front, port: Number(row.frontPort) },
+    /** Why Cilium dropped it, or no server accepted it. null: neither. */
+    reason: row.why?.replaceAll('_', ' ').trim() ?? null,
+    // Of a drop: the narrowest range of all policies in which the host outside lies. Absent in rows of 0.11.3.
+    ...(row.range && { range: row.range }),
+    // The address last called, if the server is a network. Absent in rows of earlier releases.
+    ...(row.host && isIP(row.host) !== 0 && { host: row.host }),
+    // Only in a glance: one of its connections is established.
+    ...(row.open && { isOpen: true as const }),
+    answered: row.answered === '1',
+    masqueraded: row.masqueraded === '1',
+    firstMs: ms(row.first),
+    lastMs: ms(row.last),
+  }))
   if (rows.length !== (text.match(/^flow /gm)?.length ?? 0))
     throw new FailedError(`${node}: its table of flows is damaged`, { host: node })
   const pods = [...text.matchAll(lines.pod)].map(([, address = '', namespace = '', name = '', since]) => ({
@@ -111,12 +77,16 @@ export function parseTable(node: string, text: string, nowMs: number): Table | n
     node,
     fromMs: ms(firstS),
     untilMs: ms(lastS),
+    /** Until when the node records, if it keeps the table. */
     goesOnUntilMs: keepS === '0' ? null : ms(endS),
     blindMs: Number(blindS) * 1000,
     beyondLimits: Number(beyondLimits),
+    /** The watcher has left out flows that the baseline lacks. */
     isCrowded: /^crowded$/m.test(text),
-    pods,
+    /** The last pod that had each address. */
+    pods /** Those that Cilium has given the node. */,
     ownAddresses: [...text.matchAll(lines.own)].map(([, address = '']) => address),
+    /** The ports that our probes have tried from each workload. `-`: from the node. */
     probed: [...text.matchAll(lines.probed)].map(([, client = '', port]) => ({ client, port: Number(port) })),
     rows,
   }

@@ -6,7 +6,7 @@ import { podsBehind } from '../../access/kube/services.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
-import { type End, evaluatorOf, type Flow, type Verdict } from '../../cluster/policies/verdict.ts'
+import { type End, evaluatorOf, type Verdict } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
 import { apiBackends, backendsOf, commonVerdict, hostEnd, nodeEnd } from './pair-policies.ts'
@@ -86,15 +86,9 @@ export function candidates(facts: Facts, known: Known): Candidate[] {
 }
 
 /** The cluster over one address family. */
-interface View {
-  facts: Facts
-  sources: readonly KubePod[]
-  servers: readonly KubePod[]
-  answerAt(pod: KubePod, port: number): ReturnType<Answering['get']>
-  verdictOf(flow: Flow): Verdict
-}
+type View = ReturnType<typeof viewOf>
 
-function viewOf(both: Facts, known: Known, family: Pick<Pair, 'ipv6'>): View {
+function viewOf(both: Facts, known: Known, family: Pick<Pair, 'ipv6'>) {
   const { answering, recorded = [], enforcer = enforcerOf(both) } = known
   const facts = inFamilyOf(both, family)
   const recordedAs = (end: 'from' | 'to') => recorded.map((one) => one[end])
@@ -102,7 +96,8 @@ function viewOf(both: Facts, known: Known, family: Pick<Pair, 'ipv6'>): View {
     facts,
     sources: representativePods(sourcesOf(facts), facts, recordedAs('from')),
     servers: known.servers ?? representativePods(listenersOf(facts), facts, recordedAs('to')),
-    answerAt: (pod, port) => answering?.get(destinationText({ to: namespacedName(pod), port, ...family })),
+    answerAt: (pod: KubePod, port: number) =>
+      answering?.get(destinationText({ to: namespacedName(pod), port, ...family })),
     verdictOf: evaluatorOf(facts.kube, enforcer).verdict,
   }
 }

@@ -19,15 +19,10 @@ interface Place {
 }
 
 /** A path, where its ends are now, and the 16 characters with which each of its datagrams begins. */
-interface Located {
-  path: DatagramPath
-  source: Place & { address: string }
-  sinks: Place[]
-  marks: { mark: string; bytes: number }[]
-}
+type Located = ReturnType<typeof located>[number]
 
 /** Paths with an end that does not exist now are left out. */
-function located(paths: readonly DatagramPath[], facts: Facts, token: string): Located[] {
+function located(paths: readonly DatagramPath[], facts: Facts, token: string) {
   const pairs = paths.flatMap(({ from, to, port, receivers, ipv6 }) => [
     ipv6 ? overIpv6(pair(from, to, port)) : pair(from, to, port),
     ...receivers.map(({ pod }) => pair(pod, pod, 0)),

@@ -41,21 +41,10 @@ const ingressSchema = z.object({
     .nullish(),
 })
 
-interface Question {
-  /** `ingress:namespace/name@host/path` */
-  to: string
-  what: string
-  /** null: the Ingress has no address of this cluster. */
-  address: string | null
-  port: number
-  /** null: the rule is for every host. */
-  host: string | null
-  path: string
-  service: string | undefined
-}
+type Question = ReturnType<typeof questionsOf>[number]
 
 /** One request for each rule, and one with TLS: without it, many controllers only redirect. */
-function questionsOf(object: KubeObject, addresses: ReadonlySet<string>): Question[] {
+function questionsOf(object: KubeObject, addresses: ReadonlySet<string>) {
   const ingress = ingressSchema.safeParse(object).data
   if (ingress === undefined) return []
   const { metadata, spec, status } = ingress
@@ -72,8 +61,10 @@ function questionsOf(object: KubeObject, addresses: ReadonlySet<string>): Questi
     const place = `${host ?? '*'}${path}`
     return (spec.tls?.length ? [80, tlsPort] : [80]).map((port) => ({
       to: `ingress:${name}@${place}`,
+      /** null: the Ingress has no address of this cluster. */
       address,
       port,
+      /** null: the rule is for every host. */
       host,
       path,
       service: service && `${metadata.namespace}/${service}`,

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import ipaddr from 'ipaddr.js'
+import type { z } from 'zod'
 import { CommandFailedError, UnknownOutcomeError } from '../../access/ssh/errors.ts'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
 import { hasEtcd } from '../../cluster/datastore/kind.ts'
@@ -12,7 +13,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { apiAddress, isLoopback } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PathsFacts } from './facts.ts'
-import { askProbe } from './requests.ts'
+import { askProbe, type probeRequests } from './requests.ts'
 
 /** On a node of the usual pace: for a command, for one attempt, and for listeners that nobody ends. */
 const [timeoutMs, attemptMs, listenMs] = [20_000, 3_000, 30_000]
@@ -108,15 +109,10 @@ export function pathsOfValues(facts: Facts, cilium: Inventory['cilium']): PathsF
     .map(({ ours: _, ...path }) => tried.get(idOf(path)) ?? { ...path, outcome: 'not-tried', listening: false, why })
 }
 
-/** What one node has answered. */
-interface Output {
-  listening: { protocol: string; port: number }[]
-  tried: { id: number; outcome: PathsFacts[number]['outcome'] | 'sent' }[]
-  /** Whether the node still listened when all had tried. */
-  hasLasted: boolean
-  /** UDP packets. */
-  arrived: { port: number; from: string }[]
-}
+type AnswerTo<Name extends keyof typeof probeRequests> = z.infer<(typeof probeRequests)[Name]['answer']>
+
+/** What one node has answered. `hasLasted`: it still listened when all had tried. `arrived`: UDP packets. */
+type Output = AnswerTo<'listen-on-paths'> & AnswerTo<'try-paths'> & AnswerTo<'end-paths'>
 
 /** @param outputs a text is why the node has none */
 function judge(target: Target, id: number, outputs: ReadonlyMap<string, Output | string>): PathsFacts[number] {

@@ -53,20 +53,13 @@ export function isShortLived(pod: KubePod): boolean {
 /** Choosing from more pods than this is slow on a large cluster. */
 const mostPods = 40
 
-/** What a pod can represent: its node, its namespace, and the policies that select it. */
-interface Representative {
-  pod: KubePod
-  id: string
-  policies: string[]
-  traits: string[]
-}
-
 /** The policies that select a pod, in either direction. */
 export const selecting = (policies: readonly Policy[], pod: KubePod): Policy[] => [
   ...new Set([...policiesOf(policies, pod, 'Ingress'), ...policiesOf(policies, pod, 'Egress')]),
 ]
 
-function representativesOf(pods: readonly KubePod[], { kube }: Facts): Representative[] {
+/** What each pod can represent: its node, its namespace, and the policies that select it. */
+function representativesOf(pods: readonly KubePod[], { kube }: Facts) {
   const byNamespace = Map.groupBy(kube.policies, ({ namespace }) => namespace)
   return pods.map((pod) => {
     const policies = selecting(byNamespace.get(pod.namespace) ?? [], pod)
@@ -92,7 +85,7 @@ export function notRepresented(pods: readonly KubePod[], facts: Facts): string[]
   const all = representativesOf(pods, facts)
   const chosen = pickVaried(all, mostPods)
   if (chosen.length === all.length) return []
-  const missing = (what: string, of: (one: Representative) => readonly string[]) => {
+  const missing = (what: string, of: (one: (typeof all)[number]) => readonly string[]) => {
     const met = new Set(chosen.flatMap(of))
     const every = new Set(all.flatMap(of))
     const names = [...every].filter((name) => !met.has(name)).sort()
