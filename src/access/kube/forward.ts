@@ -5,7 +5,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { addAbortSignal } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { stringify } from 'yaml'
 import type { Node } from '../ssh/node.ts'
 import { type Credentials, type Route, route } from './tunnel.ts'
 
@@ -31,7 +30,8 @@ export async function withKubeconfig<T>(
   using _connections = { [Symbol.dispose]: () => over.abort() }
   await once(forward.listen(0, '127.0.0.1'), 'listening')
   const file = join(folder.path, 'config')
-  await writeFile(file, kubeconfig((forward.address() as AddressInfo).port, credentials), { mode: 0o600, flag: 'wx' })
+  const text = await kubeconfig((forward.address() as AddressInfo).port, credentials)
+  await writeFile(file, text, { mode: 0o600, flag: 'wx' })
   return await work(file)
 }
 
@@ -41,24 +41,12 @@ async function carry(api: Route, socket: Socket, over: AbortSignal): Promise<voi
   await Promise.all([pipeline(socket, stream), pipeline(stream, socket)])
 }
 
-function kubeconfig(port: number, { ca, cert, key }: Credentials): string {
-  const name = 'cni-migrate'
-  return stringify({
-    apiVersion: 'v1',
-    kind: 'Config',
-    clusters: [
-      {
-        name,
-        cluster: { server: `https://127.0.0.1:${port}`, 'certificate-authority-data': ca.toString('base64') },
-      },
-    ],
-    users: [
-      {
-        name,
-        user: { 'client-certificate-data': cert.toString('base64'), 'client-key-data': key.toString('base64') },
-      },
-    ],
-    contexts: [{ name, context: { cluster: name, user: name } }],
-    'current-context': name,
-  })
+async function kubeconfig(port: number, { ca, cert, key }: Credentials): Promise<string> {
+  const { KubeConfig } = await import('@kubernetes/client-node')
+  const [config, name] = [new KubeConfig(), 'cni-migrate']
+  config.loadFromClusterAndUser(
+    { name, server: `https://127.0.0.1:${port}`, caData: ca.toString('base64'), skipTLSVerify: false },
+    { name, certData: cert.toString('base64'), keyData: key.toString('base64') },
+  )
+  return config.exportConfig()
 }

@@ -1,6 +1,6 @@
+import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { connect as tlsConnect } from 'node:tls'
-import { Agent, DecoratorHandler, type Dispatcher } from 'undici'
+import { Agent, buildConnector, DecoratorHandler, type Dispatcher } from 'undici'
 import { messageOf } from '../../base/errors.ts'
 import { countValues } from '../../base/nesting.ts'
 import { UnreachableError } from '../ssh/errors.ts'
@@ -158,25 +158,12 @@ export function tunnel(servers: readonly Node[]): { dispatcher: Dispatcher; rota
       connections: 8,
       headersTimeout: 10_000,
       bodyTimeout: 20_000,
-      connect: (_options, callback) => {
+      connect: (options, callback) => {
         open().then(
           ({ stream, credentials: { ca, cert, key } }) => {
-            const secure = tlsConnect({
-              socket: stream,
-              ca,
-              cert,
-              key,
-              host: '127.0.0.1',
-              ALPNProtocols: ['http/1.1'],
-            })
-            const fail = (error: Error) => callback(error, null)
-            secure.once('error', fail)
-            secure.once('secureConnect', () => {
-              secure.off('error', fail)
-              // The SSH stream may be reset at any time. undici sees the event `close`.
-              secure.on('error', () => {})
-              callback(null, secure)
-            })
+            // Each request has a time limit of its own.
+            const connect = buildConnector({ ca, cert, key, allowH2: false, timeout: 0 })
+            connect({ ...options, httpSocket: stream as Socket }, callback)
           },
           (error: Error) => callback(error, null),
         )
