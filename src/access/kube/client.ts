@@ -2,10 +2,10 @@ import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
 import type { KubernetesObjectApi } from '@kubernetes/client-node'
 import { type Dispatcher, errors, request } from 'undici'
-import { FailedError, unlessThrown } from '../../base/errors.ts'
+import { FailedError, messageOf, unlessThrown } from '../../base/errors.ts'
 import type { Node } from '../ssh/node.ts'
 import { type KindRef, type KubeApi, type KubeObject, objectPath, type Write } from './api.ts'
-import { ConnectionLostError, KubeError, KubeUnreachableError, LargeAnswerError } from './errors.ts'
+import { ConnectionLostError, KubeError, KubeUnreachableError, LargeAnswerError, tolerating } from './errors.ts'
 import { tunnel } from './tunnel.ts'
 
 const origin = 'https://127.0.0.1'
@@ -34,25 +34,19 @@ const answered = (value: unknown): KubeObject => fromModel(plain<KubeObject>(val
 /** Finds the API's own message in the error of a failed call. */
 export function asKubeError(error: unknown, what: string): Error {
   if (error instanceof KubeError || error instanceof KubeUnreachableError) return error
-  const code = (error as { code?: unknown }).code
-  if (typeof code === 'number') {
-    const body = (error as { body?: unknown }).body
-    return new KubeError(code, `${what}: ${messageOf(code, body)}`)
-  }
+  const { code, body, cause } = Object(error)
+  if (typeof code === 'number') return refusal(what, code, body)
   if (error instanceof Error && unknownKind.test(error.message)) return new KubeError(404, `${what}: ${error.message}`)
-  const cause = (error as { cause?: unknown }).cause
   if (cause instanceof KubeUnreachableError) return cause
   const isLost = [error, cause].some((one) => one instanceof errors.SocketError)
-  return new (isLost ? ConnectionLostError : KubeUnreachableError)(
-    `${what}: ${cause instanceof Error ? cause.message : error instanceof Error ? error.message : String(error)}`,
-  )
+  const why = messageOf(cause instanceof Error ? cause : error)
+  return new (isLost ? ConnectionLostError : KubeUnreachableError)(`${what}: ${why}`)
 }
 
-/** The message of a Status object. */
-function messageOf(code: number, body: unknown): string {
-  const parsed = typeof body === 'string' ? safeJson(body) : body
-  const message = (parsed as { message?: unknown } | undefined)?.message
-  return typeof message === 'string' ? message : `HTTP ${code}`
+/** @param body a Status object, or its JSON */
+function refusal(what: string, code: number, body: unknown): KubeError {
+  const { message } = Object(typeof body === 'string' ? safeJson(body) : body)
+  return new KubeError(code, `${what}: ${typeof message === 'string' ? message : `HTTP ${code}`}`)
 }
 
 const safeJson = (text: string): unknown => unlessThrown(() => JSON.parse(text))
@@ -113,14 +107,6 @@ export function openKube(servers: readonly Node[]): KubeApi {
     }
     return await call(what, run)
   }
-  const orNull = async <T>(run: () => Promise<T>): Promise<T | null> => {
-    try {
-      return await run()
-    } catch (error) {
-      if (error instanceof KubeError && error.status === 404) return null
-      throw error
-    }
-  }
   /** For subresources, which the client does not know. */
   const send = (what: string, method: 'PUT' | 'PATCH', path: string, content: object, type = 'application/json') =>
     call(what, async () => {
@@ -128,7 +114,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
       const sending = { dispatcher, method, headers, body: JSON.stringify(content), signal: inTime() }
       const { statusCode, body } = await request(origin + path, sending)
       const text = await body.text()
-      if (statusCode !== 200) throw new KubeError(statusCode, `${what}: ${messageOf(statusCode, text)}`)
+      if (statusCode !== 200) throw refusal(what, statusCode, text)
     })
   const write = async (verb: 'create' | 'replace', object: KubeObject, dryRun?: 'All') => {
     const what = `${verb} ${object.kind} ${object.metadata.name}`
@@ -159,7 +145,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
       let size = pageSize
       for (let asked = 0; asked < mostObjects; asked += size) {
         const page = [...unset, labelSelector, size, next] as const
-        const result = await orNull(() =>
+        const result = await tolerating(404, () =>
           repeatable(what, async () => (await objects()).list(kind.apiVersion, kind.kind, namespace, ...page)),
         ).catch((error: unknown) => {
           if (error instanceof LargeAnswerError && size > smallPageSize) return 'too large' as const
@@ -183,7 +169,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
       )
     },
     async get(kind, name, namespace) {
-      const result = await orNull(() =>
+      const result = await tolerating(404, () =>
         repeatable(`get ${kind.kind} ${name}`, async () => (await objects()).read(header(kind, name, namespace))),
       )
       return result ? answered(result) : null
@@ -202,7 +188,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
         gracePeriodSeconds: options.graceSeconds,
         preconditions: { uid: options.uid },
       }
-      await orNull(() =>
+      await tolerating(404, () =>
         repeatable(`delete ${kind.kind} ${name}`, async () =>
           (await objects()).delete(header(kind, name, namespace), ...unset, propagationPolicy, body),
         ),
@@ -234,7 +220,7 @@ export function openKube(servers: readonly Node[]): KubeApi {
       const { statusCode, body } = await call(what, () =>
         request(origin + path, { dispatcher, bodyTimeout: idleMs, ...(signal ? { signal } : {}) }),
       )
-      if (statusCode !== 200) throw new KubeError(statusCode, `${what}: ${messageOf(statusCode, await body.text())}`)
+      if (statusCode !== 200) throw refusal(what, statusCode, await body.text())
       try {
         for await (const line of lines(body)) yield safeJson(line)
       } catch (error) {
@@ -276,29 +262,20 @@ export async function* lines(body: Readable): AsyncGenerator<string> {
   }
 }
 
-interface Rule {
-  from?: unknown
-  _from?: unknown
-}
-interface MayBePolicy {
-  kind?: string
-  spec?: { ingress?: readonly Rule[] | null } | null
-}
-
 /**
  * The client renames one field of the kinds used here: `from` in the ingress rules of a NetworkPolicy becomes `_from`. A policy
  * that lost this field would allow all traffic.
  */
-function renamed<T>(object: T, rename: (rule: Rule) => Rule): T {
-  const { kind, spec } = object as MayBePolicy
+function renamed<T>(object: T, name: string, newName: string): T {
+  const { kind, spec } = Object(object)
   if (kind !== 'NetworkPolicy' || !Array.isArray(spec?.ingress)) return object
+  const rename = ({ [name]: peers, ...rule }: Record<string, unknown>) =>
+    peers === undefined ? rule : { ...rule, [newName]: peers }
   return { ...object, spec: { ...spec, ingress: spec.ingress.map(rename) } }
 }
 
 /** An object from the client's models, as the API has it. */
-export const fromModel = <T>(object: T): T =>
-  renamed(object, ({ _from, ...rule }) => (_from === undefined ? rule : { ...rule, from: _from }))
+export const fromModel = <T>(object: T): T => renamed(object, '_from', 'from')
 
 /** An object from the API, as the client's models have it. */
-export const toModel = <T>(object: T): T =>
-  renamed(object, ({ from, ...rule }) => (from === undefined ? rule : { ...rule, _from: from }))
+export const toModel = <T>(object: T): T => renamed(object, 'from', '_from')

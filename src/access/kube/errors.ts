@@ -22,11 +22,12 @@ export class LargeAnswerError extends KubeUnreachableError {
   override readonly code = undefined
 }
 
-/** Sends a request for which this HTTP status is as good as a success. */
-export async function tolerating(status: number, request: () => Promise<unknown>): Promise<void> {
+/** Sends a request for which this HTTP status is no failure. null: the API answered with it. */
+export async function tolerating<Answer>(status: number, request: () => Promise<Answer>): Promise<Answer | null> {
   try {
-    await request()
+    return await request()
   } catch (error) {
-    if (!(error instanceof KubeError && error.status === status)) throw error
+    if (error instanceof KubeError && error.status === status) return null
+    throw error
   }
 }

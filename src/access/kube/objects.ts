@@ -1,5 +1,4 @@
 import { z } from 'zod'
-import { unlessThrown } from '../../base/errors.ts'
 import { listOf } from '../../base/nesting.ts'
 import { reportedIp } from '../reported-ip.ts'
 import { bandwidthLimit, type KubeFacts, publishedAnnotation } from './facts.ts'
@@ -22,21 +21,16 @@ const metadata = clusterMetadata.extend({ namespace: z.string() })
 const conditions = list(z.object({ type: z.string(), status: z.string(), message: z.string().nullish() }))
 type Conditions = z.infer<typeof conditions>
 
-const containerState = z.object({
-  waiting: z.object({ reason: z.string().nullish(), message: z.string().nullish() }).nullish(),
-  terminated: z.object({}).nullish(),
-})
-const lastState = z.object({
-  terminated: z.object({ exitCode: count, reason: z.string().nullish(), message: z.string().nullish() }).nullish(),
-})
-const containerStatuses = list(
-  z.object({
-    name: z.string(),
-    restartCount: count,
-    state: containerState.nullish(),
-    lastState: lastState.nullish(),
-  }),
-)
+const text = orElse(z.string(), '')
+export const containerEnd = z.object({ exitCode: count, reason: text, message: text })
+const state = z
+  .object({
+    waiting: z.object({ reason: text, message: text }).nullish(),
+    running: z.object({}).nullish(),
+    terminated: containerEnd.nullish(),
+  })
+  .nullish()
+export const containerStatuses = list(z.object({ name: z.string(), restartCount: count, state, lastState: state }))
 const containers = list(
   z.object({
     image: z.string().nullish(),
@@ -216,10 +210,9 @@ export const timeMs = (text: string | null | undefined): number | null => {
 }
 
 export const isReady = (all: Conditions): boolean => all.some((one) => one.type === 'Ready' && one.status === 'True')
-export const startedMs = (one: Pod): number | null => timeMs(one.status.startTime)
 
 /** Why the first waiting container waits. */
-export function waitingOf({ status }: Pod): string | null {
+function waitingOf({ status }: Pod): string | null {
   const waiting = [...status.initContainerStatuses, ...status.containerStatuses].find((one) => one.state?.waiting)
     ?.state?.waiting
   if (!waiting) return null
@@ -228,7 +221,7 @@ export function waitingOf({ status }: Pod): string | null {
   // On a slow node this takes many minutes, and a wait must see it go on.
   const progress =
     waiting.reason === 'PodInitializing' && done > 0 && `${done} of ${all.length} init containers are done`
-  return [waiting.reason, waiting.message || progress].filter((text) => text).join(': ') || 'waiting'
+  return [waiting.reason, waiting.message || progress].filter(Boolean).join(': ') || 'waiting'
 }
 
 const mostReasonChars = 400
@@ -248,7 +241,7 @@ export function endedOf({ status }: Pod): string | null {
   return `${one.name}: ${reason || 'Error'}, exit code ${exitCode}${why}`.slice(0, mostReasonChars)
 }
 
-export const restartsOf = ({ status }: Pod): number =>
+const restartsOf = ({ status }: Pod): number =>
   [...status.initContainerStatuses, ...status.containerStatuses].reduce((sum, one) => sum + one.restartCount, 0)
 
 /** A count as Kubernetes writes it: 1000 is `1k`. */
@@ -380,7 +373,7 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
     ...(one.metadata.deletionTimestamp ? { terminating: true } : {}),
     waiting: waitingOf(one),
     restarts: restartsOf(one),
-    startedMs: startedMs(one),
+    startedMs: timeMs(one.status.startTime),
   }
 }
 
@@ -423,14 +416,6 @@ export const leaseFacts = ({ metadata: { namespace, name }, spec }: z.infer<type
   renewMs: timeMs(spec?.renewTime),
 })
 
-const versionInfo = z.object({ gitVersion: z.string() })
-
-/** `gitVersion` from the answer of /version; null when the answer has another form. */
-export const gitVersion = (body: string): string | null =>
-  unlessThrown(() => versionInfo.parse(JSON.parse(body)).gitVersion) ?? null
-
-const resourceList = z.object({ resources: z.array(z.object({ name: z.string() })) })
-
-/** Names in an APIResourceList, with subresources as `name/sub`. Empty when the answer has another form. */
-export const resourceNames = (body: string): string[] =>
-  unlessThrown(() => resourceList.parse(JSON.parse(body)).resources.map((resource) => resource.name)) ?? []
+export const version = z.object({ gitVersion: z.string() })
+/** What API discovery lists for one group. A subresource is named `name/sub`. */
+export const resourceList = z.object({ resources: z.array(z.object({ name: z.string() })) })

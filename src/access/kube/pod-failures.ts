@@ -1,19 +1,15 @@
 /** What Kubernetes reports about pods of kube-system that do not start. Every text in it may come from a node. */
 import { z } from 'zod'
-import { unlessThrown } from '../../base/errors.ts'
 import type { KubeApi } from './api.ts'
-import { list } from './objects.ts'
+import { type containerEnd, containerStatuses, list } from './objects.ts'
 import { orElse } from './policy-spec.ts'
-import { listOf } from './read.ts'
+import { listOf, rawOf } from './read.ts'
 
 const text = orElse(z.string(), '')
-const end = z.object({ exitCode: orElse(z.number(), 0), reason: text, message: text })
-const state = z.object({ running: z.object({}).nullish(), terminated: end.nullish() }).nullish()
-const statuses = list(z.object({ name: z.string(), restartCount: orElse(z.number(), 0), state, lastState: state }))
 
 const podSchema = z.object({
   metadata: z.object({ name: z.string(), uid: z.string() }),
-  status: z.object({ initContainerStatuses: statuses, containerStatuses: statuses }),
+  status: z.object({ initContainerStatuses: containerStatuses, containerStatuses }),
 })
 
 /** The kubelet writes one event for each text, and counts its repetitions. Both times are from its own clock. */
@@ -25,10 +21,11 @@ const warningSchema = z.object({
   firstTimestamp: text,
   lastTimestamp: text,
 })
+const warningList = z.object({ items: list(warningSchema) })
 
 export interface PodFailures {
   /** The containers that do not run now, with the end of their last attempt. */
-  ended: (z.infer<typeof end> & { container: string; restarts: number })[]
+  ended: (z.infer<typeof containerEnd> & { container: string; restarts: number })[]
   warnings: Omit<z.infer<typeof warningSchema>, 'involvedObject'>[]
 }
 
@@ -37,10 +34,9 @@ export async function readPodFailures(api: KubeApi): Promise<Map<string, PodFail
   const [pods, events] = await Promise.all([
     listOf(api, { apiVersion: 'v1', kind: 'Pod' }, podSchema, 'kube-system'),
     // Each start of an agent leaves some twenty other events.
-    api.raw('/api/v1/namespaces/kube-system/events?fieldSelector=type%3DWarning'),
+    rawOf(api, '/api/v1/namespaces/kube-system/events?fieldSelector=type%3DWarning', warningList),
   ])
-  const warnings = unlessThrown(() => z.object({ items: list(warningSchema) }).parse(JSON.parse(events.body)).items)
-  const byPod = Map.groupBy(warnings ?? [], ({ involvedObject }) => involvedObject.uid)
+  const byPod = Map.groupBy(events?.items ?? [], ({ involvedObject }) => involvedObject.uid)
   return new Map(
     pods.map(({ metadata, status }) => {
       const ended = [...status.initContainerStatuses, ...status.containerStatuses].flatMap((one) => {

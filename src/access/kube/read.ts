@@ -1,10 +1,10 @@
 import type { z } from 'zod'
 import { compiled } from '../../base/compiled.ts'
-import { FailedError } from '../../base/errors.ts'
+import { FailedError, unlessThrown } from '../../base/errors.ts'
 import type { KindRef, KubeApi } from './api.ts'
 import { ciliumPolicy, ciliumRulesOf } from './cilium-policy.ts'
 import { ciliumCorrection, correctionLabel } from './correction.ts'
-import { KubeError, KubeUnreachableError } from './errors.ts'
+import { KubeError, KubeUnreachableError, tolerating } from './errors.ts'
 import { type KubeFacts, type KubePod, suspendedAnnotation, suspendedByTest } from './facts.ts'
 import { helmChart, readHelmRelease } from './helm-release.ts'
 import { managersOf } from './managed-by.ts'
@@ -41,13 +41,14 @@ function nameOf(object: unknown): string {
 
 /** Empty for a kind that the API does not serve. */
 export async function listOf<S extends z.ZodType>(api: KubeApi, kind: KindRef, schema: S, namespace?: string) {
-  try {
-    const found = await api.list(kind, namespace === undefined ? {} : { namespace })
-    return found.map((object) => parsed(schema, kind, object))
-  } catch (error) {
-    if (error instanceof KubeError && error.status === 404) return []
-    throw error
-  }
+  const found = await tolerating(404, () => api.list(kind, namespace === undefined ? {} : { namespace }))
+  return (found ?? []).map((object) => parsed(schema, kind, object))
+}
+
+/** undefined: the API refuses this path, or its answer has another form. */
+export async function rawOf<S extends z.ZodType>(api: KubeApi, path: string, schema: S) {
+  const { status, body } = await api.raw(path)
+  return status === 200 ? unlessThrown(() => schema.parse(JSON.parse(body))) : undefined
 }
 
 async function getOf<S extends z.ZodType>(api: KubeApi, kind: KindRef, name: string, schema: S) {
@@ -142,20 +143,11 @@ async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.
       observed: daemonSet.status.observedGeneration,
       strategy: daemonSet.spec?.updateStrategy?.type ?? 'RollingUpdate',
     },
-    agents: agents.flatMap((pod) =>
-      pod.spec.nodeName === undefined
-        ? []
-        : {
-            name: pod.metadata.name,
-            node: pod.spec.nodeName,
-            ready: objects.isReady(pod.status.conditions),
-            startedMs: objects.startedMs(pod),
-            waiting: objects.waitingOf(pod),
-            restarts: objects.restartsOf(pod),
-            ended: objects.endedOf(pod),
-            annotations: pod.metadata.annotations,
-          },
-    ),
+    agents: agents.flatMap((pod) => {
+      const { name, node, ready, startedMs, waiting, restarts } = objects.podFacts(pod)
+      const [ended, annotations] = [objects.endedOf(pod), pod.metadata.annotations]
+      return node === null ? [] : { name, node, ready, startedMs, waiting, restarts, ended, annotations }
+    }),
     operatorReady: operator?.status.readyReplicas ?? 0,
     kinds,
     nodes: nodes.map((node) => ({ name: node.metadata.name, podCidrs: node.spec.ipam.podCIDRs })),
@@ -172,7 +164,7 @@ async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.
 }
 
 async function readAll(api: KubeApi): Promise<KubeFacts> {
-  const version = await api.raw('/version')
+  const version = await rawOf(api, '/version', objects.version)
   const list = <S extends z.ZodType>(apiVersion: string, kind: string, schema: S) =>
     listOf(api, { apiVersion, kind }, schema)
   const listing = list('v1', 'Pod', objects.pod)
@@ -192,7 +184,7 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
   return {
     reachable: true,
     error: null,
-    version: objects.gitVersion(version.status === 200 ? version.body : ''),
+    version: version?.gitVersion ?? null,
     nodes: nodes.map((node) => {
       const own = leases.find(
         (one) => one.metadata.namespace === 'kube-node-lease' && one.metadata.name === node.metadata.name,
@@ -247,9 +239,9 @@ export const unreachable = (error: string): KubeFacts => ({
 
 /** From API discovery, because the CustomResourceDefinitions themselves are megabytes. */
 async function readKinds(api: KubeApi): Promise<string[]> {
-  const answers = await Promise.all(['v2', 'v2alpha1'].map((version) => api.raw(`/apis/cilium.io/${version}`)))
-  const names = answers.flatMap((answer) => (answer.status === 200 ? objects.resourceNames(answer.body) : []))
-  return [...new Set(names.map((name) => `${name.split('/')[0]}.cilium.io`))].sort()
+  const read = (version: string) => rawOf(api, `/apis/cilium.io/${version}`, objects.resourceList)
+  const served = (await Promise.all(['v2', 'v2alpha1'].map(read))).flatMap((answer) => answer?.resources ?? [])
+  return [...new Set(served.map(({ name }) => `${name.split('/')[0]}.cilium.io`))].sort()
 }
 
 /**

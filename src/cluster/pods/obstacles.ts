@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
-import { KubeError, KubeUnreachableError } from '../../access/kube/errors.ts'
 import { orElse, selectorSchema } from '../../access/kube/policy-spec.ts'
+import { listOf } from '../../access/kube/read.ts'
 import { kindOf, serverOf, volumeSource } from '../../access/kube/volume-source.ts'
 import { FailedError } from '../../base/errors.ts'
 import { editedObjectsSchema, readEditedObjects } from './edited-objects.ts'
@@ -131,21 +131,12 @@ const volumeKind = (spec: z.infer<typeof volume>['spec']): string =>
 /** A kind that the cluster does not have is empty. A kind that cannot be read is named in `unread`. */
 export async function readObstacles(api: KubeApi): Promise<ObstaclesFacts> {
   const unread: ObstaclesFacts['unread'] = {}
-  const list = async <S extends z.ZodType>(apiVersion: string, kind: string, schema: S): Promise<z.infer<S>[]> => {
-    try {
-      return (await api.list({ apiVersion, kind })).map((object) => {
-        const parsed = schema.safeParse(object)
-        if (parsed.success) return parsed.data
-        throw new FailedError(`${kind} ${object.metadata.name} has an unknown format`)
-      })
-    } catch (error) {
-      if (error instanceof KubeError && error.status === 404) return []
-      if (!(error instanceof KubeError || error instanceof KubeUnreachableError || error instanceof FailedError))
-        throw error
+  const list = <S extends z.ZodType>(apiVersion: string, kind: string, schema: S): Promise<z.infer<S>[]> =>
+    listOf(api, { apiVersion, kind }, schema).catch((error: unknown) => {
+      if (!(error instanceof FailedError)) throw error
       unread[kind] = error.message
       return []
-    }
-  }
+    })
   const kinds = ['ValidatingWebhookConfiguration', 'MutatingWebhookConfiguration']
   const [budgets, argo, volumes, ...configurations] = await Promise.all([
     list('policy/v1', 'PodDisruptionBudget', budget),

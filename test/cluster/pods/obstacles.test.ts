@@ -91,7 +91,7 @@ test('a kind that the cluster does not have is empty; one that cannot be read is
   )
   expect(facts.unread).toEqual({
     PodDisruptionBudget: 'forbidden',
-    PersistentVolume: 'PersistentVolume x has an unknown format',
+    PersistentVolume: expect.stringMatching(/^PersistentVolume x: spec/),
   })
   expect(facts.argo).toEqual([])
 })
