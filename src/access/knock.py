@@ -1,10 +1,10 @@
 # See knock.sh.
 
-import os, select, socket, struct
+import os, select, socket, struct, sys
 
 
 def answer(ticket, said):
-    os.write(1, ticket + b" " + said.encode() + b"\n")
+    print(ticket, said, flush=True)
 
 
 def begin(address, port):
@@ -19,21 +19,15 @@ def begin(address, port):
     return one
 
 
-text, reading, sockets = b"", [0], {}
-os.write(1, b"ready\n")
-while reading or sockets:
-    readable, ended, _ = select.select(reading, sockets.values(), [])
-    for ticket in [ticket for ticket in sockets if sockets[ticket] in ended]:
-        with sockets.pop(ticket) as one:
+tickets = {}
+print("ready", flush=True)
+for ticket, address, port in map(str.split, sys.stdin.readlines()):
+    try:
+        tickets[begin(address, int(port))] = ticket
+    except OSError as error:
+        answer(ticket, error.strerror)
+while tickets:
+    for one in select.select([], tickets, [])[1]:
+        with one:
             error = one.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-        answer(ticket, os.strerror(error) if error else "ok")
-    if not readable:
-        continue
-    more = os.read(0, 65536)
-    reading = reading if more else []
-    *lines, text = (text + more).split(b"\n")
-    for ticket, address, port in (line.split() for line in lines):
-        try:
-            sockets[ticket] = begin(address.decode(), int(port))
-        except OSError as error:
-            answer(ticket, error.strerror)
+        answer(tickets.pop(one), os.strerror(error) if error else "ok")
