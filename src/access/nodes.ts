@@ -5,7 +5,7 @@ import { withProgram } from './program/visit.ts'
 import { Connector } from './ssh/connector.ts'
 import { type CommandLog, logged } from './ssh/logging.ts'
 import type { Awaited, Node, Nodes } from './ssh/node.ts'
-import { describeCommand } from './ssh/run.ts'
+import { describeCommand, withRun } from './ssh/run.ts'
 import { maskingAnswers, type Redactor, type Secrets } from './ssh/secrets.ts'
 import type { SshHost } from './ssh/settings.ts'
 import { type OperatorEnvironment, operatorEnvironment, resolveEndpoint } from './ssh/ssh-config.ts'
@@ -80,20 +80,11 @@ export function openNodes(inventory: { nodes: readonly SshHost[] }, options: Ope
 }
 
 /** The same node, but commands that may change it are refused before they are sent. Planning uses only such nodes. */
-export function readOnly(node: Node): Node {
-  return {
-    name: node.name,
-    connect: (host, port) => node.connect(host, port),
-    reconnect: () => node.reconnect(),
-    async run(command) {
-      if (command.mode === 'read') return node.run(command)
-      throw new FailedError(
-        `${node.name}: refused to make a change, because this command only reads: ${describeCommand(command)}`,
-        {
-          host: node.name,
-          next: 'this is a bug in migrate: please report it',
-        },
-      )
-    },
-  }
-}
+export const readOnly = (node: Node): Node =>
+  withRun(node, async (command) => {
+    if (command.mode === 'read') return node.run(command)
+    throw new FailedError(
+      `${node.name}: refused to make a change, because this command only reads: ${describeCommand(command)}`,
+      { host: node.name, next: 'this is a bug in migrate: please report it' },
+    )
+  })

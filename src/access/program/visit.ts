@@ -3,7 +3,7 @@ import { nullIfFailed } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { UnreachableError } from '../ssh/errors.ts'
 import type { Command, Node, Nodes, Outcome } from '../ssh/node.ts'
-import { script, scriptWithInput } from '../ssh/run.ts'
+import { script, scriptWithInput, succeeded, withRun } from '../ssh/run.ts'
 import { architectureOf, type Builds, programDigests } from './builds.ts'
 
 const putScript = shellFile(import.meta.url, './put.sh')
@@ -11,7 +11,6 @@ const leaveScript = shellFile(import.meta.url, './leave.sh')
 
 /** How find.sh ends without the program. */
 const lacksProgram = (outcome: Outcome): boolean => outcome.kind === 'exited' && outcome.code === 97
-const succeeded = (outcome: Outcome): boolean => outcome.kind === 'exited' && outcome.code === 0
 
 /** For one piece, and for unpacking and checking it all on a slow node. */
 const sendingMs = 10 * 60_000
@@ -55,10 +54,7 @@ function visit(node: Node, builds: Builds, uploads: ReturnType<typeof stopwatch>
     return succeeded(sent) ? await run(command, sendsLeft - 1) : sent
   }
   return {
-    name: node.name,
-    connect: (host, port) => node.connect(host, port),
-    reconnect: () => node.reconnect(),
-    async run(command) {
+    ...withRun(node, async (command) => {
       try {
         // Another migrate that leaves just then takes the program along.
         const outcome = await (command.needsProgram ? run(command, 2) : node.run(command))
@@ -68,7 +64,7 @@ function visit(node: Node, builds: Builds, uploads: ReturnType<typeof stopwatch>
         if (error instanceof UnreachableError) isAnswering = false
         throw error
       }
-    },
+    }),
     async leave() {
       // Closing must not wait for a node that is down. One that has not needed the program may have it from an earlier command.
       if (!isAnswering) return

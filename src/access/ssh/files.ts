@@ -6,9 +6,9 @@ import { shellFile } from '../../base/shell-file.ts'
 import { syncFolder } from '../../engine/durable-file.ts'
 import { sha256 } from '../../engine/json.ts'
 import { CommandFailedError } from './errors.ts'
-import type { Command, Node, Outcome } from './node.ts'
+import type { Command, Node } from './node.ts'
 import { nextPieceBytes, toldEveryMs, transferText } from './pieces.ts'
-import { mustRun, outcomeError, script, scriptWithInput } from './run.ts'
+import { mustRun, script, scriptWithInput } from './run.ts'
 
 const readScript = shellFile(import.meta.url, './read-file.sh')
 const writeScript = shellFile(import.meta.url, './write-file.sh')
@@ -75,7 +75,8 @@ export async function fetchFile(
   localPath: string,
   tell?: (amount: string) => void,
 ): Promise<{ sha256: string; sizeBytes: number }> {
-  const sum = await timedRead(node, script('sum-file', sumScript, [path]))
+  const reading = { mode: 'read', timeoutMs: pieceTimeoutMs } as const
+  const sum = await mustRun(node, { ...script('sum-file', sumScript, [path]), ...reading })
   const [, size, expected] = /^(\d+)\n([0-9a-f]{64})\b/.exec(sum.stdout) ?? []
   if (expected === undefined)
     throw new FailedError(`${node.name}: ${path}: unexpected output of sha256sum`, { host: node.name })
@@ -94,7 +95,7 @@ export async function fetchFile(
     for (let offset = 0; offset < sizeBytes;) {
       const args = [path, String(offset + 1), String(pieceBytes)]
       const piece = { ...script('read-piece', pieceScript, args), maxOutputBytes: encodedBytes(pieceBytes) }
-      const { stdout, durationMs } = await timedRead(node, piece)
+      const { stdout, durationMs } = await mustRun(node, { ...piece, ...reading })
       const bytes = Buffer.from(stdout, 'base64')
       if (bytes.length !== Math.min(pieceBytes, sizeBytes - offset)) throw changed()
       hash.update(bytes)
@@ -118,13 +119,6 @@ export async function fetchFile(
   }
   await syncFolder(dirname(localPath))
   return { sha256: expected, sizeBytes }
-}
-
-/** @throws as mustRun */
-async function timedRead(node: Node, command: Omit<Command, 'mode' | 'timeoutMs'>): Promise<Outcome> {
-  const outcome = await node.run({ ...command, mode: 'read', timeoutMs: pieceTimeoutMs })
-  if (outcome.kind === 'exited' && outcome.code === 0) return outcome
-  throw outcomeError(node.name, command, outcome)
 }
 
 interface WriteOptions extends FileMeta {

@@ -11,23 +11,12 @@ const headChars = 4_000
 /** More is not looked through: outputs can have many megabytes. */
 const mostChars = 256 * 1024
 
+const base64Line = String.raw`[A-Za-z0-9+/]+={0,2}(?![^\n])`
 /** Lines of base64, as `base64` writes them: all have 76 characters but the last. A single line must be more than a word. */
-function withoutBase64(text: string): string {
-  const lines: string[] = []
-  let encodedChars = 0
-  const endBlock = () => {
-    if (encodedChars > 0) lines.push(`[${encodedChars} characters in base64]`)
-    encodedChars = 0
-  }
-  for (const line of text.split('\n')) {
-    const isEncoded = /^[A-Za-z0-9+/]+={0,2}$/.test(line) && (encodedChars > 0 || line.length >= 16)
-    if (isEncoded) encodedChars += line.length
-    if (!isEncoded || line.length !== 76) endBlock()
-    if (!isEncoded) lines.push(line)
-  }
-  endBlock()
-  return lines.join('\n')
-}
+const base64Block = new RegExp(String.raw`(?<![^\n])(?=.{16})(?:(?=.{76}\n)${base64Line}\n)*${base64Line}`, 'g')
+
+const withoutBase64 = (text: string): string =>
+  text.replace(base64Block, (block) => `[${block.replaceAll('\n', '').length} characters in base64]`)
 
 /** `runs/<id>/log/<node>.log`: every command, how it ended and the beginning of its output. Secrets are masked. */
 export class CommandLog {

@@ -5,13 +5,23 @@ import { maskKnownPatterns, withoutDigests } from './secrets.ts'
 
 /** How commands are run on a node. Programs of this machine: src/base/program.ts. */
 
+export const succeeded = (outcome: Outcome): boolean => outcome.kind === 'exited' && outcome.code === 0
+
+/** The same node, whose commands go through `run`. */
+export const withRun = (node: Node, run: Node['run']): Node => ({
+  name: node.name,
+  connect: (host, port) => node.connect(host, port),
+  reconnect: () => node.reconnect(),
+  run,
+})
+
 /**
  * Runs a command that must end with 0.
  * @throws CommandFailedError, UnknownOutcomeError
  */
-export async function mustRun(node: Node, command: Command): Promise<{ stdout: string; stderr: string }> {
+export async function mustRun(node: Node, command: Command): Promise<Outcome> {
   const outcome = await node.run(command)
-  if (outcome.kind === 'exited' && outcome.code === 0) return { stdout: outcome.stdout, stderr: outcome.stderr }
+  if (succeeded(outcome)) return outcome
   throw outcomeError(node.name, command, outcome)
 }
 

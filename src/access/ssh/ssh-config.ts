@@ -62,7 +62,7 @@ export async function resolveEndpoint(node: SshHost, environment: OperatorEnviro
   const host = first('hostname') ?? address
   const port = settings.port ?? Number(first('port') ?? 22)
   const user = settings.user ?? first('user') ?? environment.user
-  const tokens = { host, port, user, environment, address }
+  const tokens = { d: environment.home, h: host, n: address, p: String(port), r: user, u: environment.user }
   const expand = (path: string) => expandPath(path, tokens)
   const paths = (name: string) => (first(name) ?? '').split(' ').filter((path) => path !== '' && path !== 'none')
 
@@ -122,40 +122,22 @@ function parseSshOptions(text: string): SshOptions {
   const options = new Map<string, string[]>()
   for (const line of text.split('\n')) {
     const space = line.indexOf(' ')
-    if (space < 1) continue
-    const name = line.slice(0, space).toLowerCase()
-    options.set(name, [...(options.get(name) ?? []), line.slice(space + 1).trim()])
+    if (space > 0) options.getOrInsert(line.slice(0, space).toLowerCase(), []).push(line.slice(space + 1).trim())
   }
   return options
 }
 
-interface TokenValues {
-  /** As the inventory names it. */
-  address: string
-  host: string
-  port: number
-  user: string
-  environment: OperatorEnvironment
-}
+/** By their letters in ssh_config(5). */
+type Tokens = Readonly<Record<string, string>>
 
-/** Fills in the tokens of ssh_config(5), such as %h, which `ssh -G` leaves as they are. */
-function fillTokens(text: string, { address, host, port, user, environment }: TokenValues): string {
-  const values: Readonly<Record<string, string>> = {
-    '%': '%',
-    d: environment.home,
-    h: host,
-    n: address,
-    p: String(port),
-    r: user,
-    u: environment.user,
-  }
-  return text.replace(/%(.)/g, (token, letter: string) => values[letter] ?? token)
-}
+/** Fills in tokens such as %h, which `ssh -G` leaves as they are. */
+const fillTokens = (text: string, tokens: Tokens): string =>
+  text.replace(/%(.)/g, (token, letter: string) => (letter === '%' ? '%' : (tokens[letter] ?? token)))
 
 /** The same for a path, which may also have `~` and `${VARIABLE}`. */
-function expandPath(path: string, tokens: TokenValues): string {
+function expandPath(path: string, tokens: Tokens): string {
   const expanded = fillTokens(path, tokens).replace(/\$\{(\w+)\}/g, (_, name: string) => process.env[name] ?? '')
-  return expanded.startsWith('~/') ? `${tokens.environment.home}/${expanded.slice(2)}` : expanded
+  return expanded.startsWith('~/') ? `${tokens.d}/${expanded.slice(2)}` : expanded
 }
 
 function agentSocket(

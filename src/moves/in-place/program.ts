@@ -1,7 +1,7 @@
 /** Sends the requests of the move in place. */
 import { answerIn, requestText, withDigests } from '../../access/program/request.ts'
 import type { Command } from '../../access/ssh/node.ts'
-import { outcomeError, scriptWithInput } from '../../access/ssh/run.ts'
+import { outcomeError, scriptWithInput, succeeded } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { World } from '../../model/steps/world.ts'
@@ -44,6 +44,6 @@ export async function tell<Name extends RequestName>(
     if (undoing.includes(name)) return {} as Answer<Name>
     throw new NoKeeperError(`${node} has no keeper: it lacks migrate's service cni-migrate-handover`, { host: node })
   }
-  if (outcome.kind !== 'exited' || outcome.code !== 0) throw outcomeError(node, command, outcome)
+  if (!succeeded(outcome)) throw outcomeError(node, command, outcome)
   return answerIn(node, name, requests[name].answer, outcome.stdout) as Answer<Name>
 }
