@@ -1,5 +1,6 @@
 import { CommandFailedError, UnknownOutcomeError, UnreachableError } from '../../access/ssh/errors.ts'
 import { FailedError, MigrateError, messageOf, nullIfFailed } from '../../base/errors.ts'
+import { unlessAborted, within } from '../../base/within.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import type { GuardScope, GuardState, NetworkGuards, World } from '../../model/steps/world.ts'
 import { GuardFiredError } from './network-guards.ts'
@@ -157,16 +158,10 @@ export async function whileRenewing(
   const lost = new AbortController()
   const renewing = AbortSignal.any([over.signal, lost.signal, task.signal])
   const loops = nodes.map((node) => renew(world, node, task, sentMs, renewing, lost))
-  const givenUp = new Promise<never>((_resolve, reject) => {
-    lost.signal.addEventListener('abort', () => reject(lost.signal.reason), { once: true })
-  })
-  givenUp.catch(() => {})
   try {
     // A guard must be disarmed afterwards, so the first Ctrl-C ends no wait.
-    await Promise.race([
-      work({ ...task, signal: AbortSignal.any([task.signal, lost.signal]), stop: undefined }),
-      givenUp,
-    ])
+    const working = work({ ...task, signal: AbortSignal.any([task.signal, lost.signal]), stop: undefined })
+    await unlessAborted(lost.signal, working, () => lost.signal.throwIfAborted())
   } catch (error) {
     if (!lost.signal.aborted) throw withGuards(error, world.guards, nodes)
     throw await outcomeOfGuards(world, nodes, task, messageOf(lost.signal.reason))
@@ -198,20 +193,13 @@ async function renew(
     const sentMs = clock.nowMs()
     silentMs += Math.max(pauseMs, sentMs - fromMs)
     const isLast = silentMs >= lastTryAfterMs
+    const renewal = guards.renew(node, task.runId).then(
+      () => 'renewed',
+      (error: unknown) => error,
+    )
+    const answer = unlessAborted(renewing, renewal, () => 'over')
     // A try that hangs does not extend the patience.
-    const tried = new AbortController()
-    const limit = clock.sleep(isLast ? lastTryMs : lastTryAfterMs - silentMs, AbortSignal.any([renewing, tried.signal]))
-    const end = await Promise.race([
-      guards.renew(node, task.runId).then(
-        () => 'renewed' as const,
-        (error: unknown) => error,
-      ),
-      limit.then(
-        () => 'silent' as const,
-        () => 'over' as const,
-      ),
-    ])
-    tried.abort()
+    const end = (await within(clock, isLast ? lastTryMs : lastTryAfterMs - silentMs, answer)) ?? 'silent'
     if (end === 'over') return
     tookMs = Math.max(0, clock.nowMs() - sentMs)
     silentMs = end === 'renewed' ? tookMs : silentMs + tookMs

@@ -2,9 +2,12 @@
  * Switches all nodes at one moment. A node holds a switch only for as long as this machine renews it. After that it follows
  * the ConfigMap, which is the same for all. So nodes differ for little more than one lease, whatever becomes of this machine.
  */
+
 import { KubeError } from '../../access/kube/errors.ts'
 import { FailedError, MigrateError } from '../../base/errors.ts'
+import { within } from '../../base/within.ts'
 import { decisionName } from '../../cluster/cilium/labels.ts'
+import { allEnded } from '../../engine/all-ended.ts'
 import type { TaskContext } from '../../engine/model.ts'
 import { StoppedError } from '../../engine/operator.ts'
 import { tryToRead, tryToWrite } from '../../model/steps/briefly.ts'
@@ -42,15 +45,9 @@ async function tellSoon<Name extends RequestName>(
   given: Given<Name>,
   withinMs: number,
 ): Promise<Answer<Name>> {
-  const over = new AbortController()
-  const late = world.clock.sleep(withinMs, over.signal).then(() => {
-    throw new FailedError(`${node} did not answer within ${Math.round(withinMs / 1000)} s`, { host: node })
-  })
-  try {
-    return await Promise.race([tell(world, node, name, given, withinMs), late])
-  } finally {
-    over.abort()
-  }
+  const answer = await within(world.clock, withinMs, tell(world, node, name, given, withinMs))
+  if (answer !== null) return answer
+  throw new FailedError(`${node} did not answer within ${Math.round(withinMs / 1000)} s`, { host: node })
 }
 
 type NodeClock = Omit<NodePace, 'aheadMs'>
@@ -161,10 +158,8 @@ export async function switchToCilium(
   await task.checkRules?.()
   task.signal.throwIfAborted()
   const timing = timingOf(paces, 'cilium')
-  const proposals = propose(world, paces, 'cilium', timing)
   // No request may still be on its way when the caller switches back.
-  await Promise.allSettled(proposals)
-  const switched = await Promise.all(proposals)
+  const switched = await allEnded(propose(world, paces, 'cilium', timing))
   const renewAll = () => Promise.all(names.map((node) => renew(world, node, 'cilium', timing)))
   await meanwhile(world, task, renewAll, async (own) => {
     await prove(own)
