@@ -6,7 +6,7 @@ import type { Operation } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { shownDigest } from '../../model/facts/secrets.ts'
 import { backupName } from '../../model/steps/backups.ts'
-import type { World } from '../../model/steps/world.ts'
+import { readNode, type World } from '../../model/steps/world.ts'
 
 interface BackupChange {
   /** Path and sha256 of each file, as planned. */
@@ -42,9 +42,7 @@ export const backupTaken: Operation<Facts, World, undefined, BackupChange> = {
       const file = await readFile(node, path)
       if (file) await world.backups.put(target, backupName(path), file.bytes)
     }
-    const facts = await world.look(['netfilter', 'network', 'whole-rules'], [target])
-    const now = facts.nodes[target]
-    if (!now) throw new FailedError(`the firewall rules of ${target} could not be read`, { host: target })
+    const now = await readNode(world, ['netfilter', 'network', 'whole-rules'], target)
     const texts: Record<string, string> = {
       ...Object.fromEntries(
         Object.entries(now.netfilter.rulesets).map(([name, text]) => [`${name}.rules`, text ?? '']),

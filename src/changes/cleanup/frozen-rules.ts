@@ -5,9 +5,9 @@ import { parseIpsets, printIpsets } from '../../cluster/netfilter/ipset.ts'
 import { returnScript } from '../../cluster/netfilter/removal.ts'
 import { parse } from '../../cluster/netfilter/ruleset.ts'
 import type { Finding, Operation } from '../../engine/model.ts'
-import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { about } from '../../model/steps/finding.ts'
-import type { World } from '../../model/steps/world.ts'
+import { readNode, type World } from '../../model/steps/world.ts'
 import { changeRules, changeSets, netfilterPurged, type PurgeChange, purgeOf } from './purge.ts'
 
 const kubeRouterGoneCheck = about('kube-router-gone', 'nothing of kube-router is left')
@@ -42,11 +42,7 @@ async function savedText(world: World, target: string, name: string): Promise<st
   return textOf(bytes)
 }
 
-async function netfilterNow(world: World, target: string): Promise<NodeFacts['netfilter']> {
-  const node = (await world.look(['netfilter'], [target])).nodes[target]
-  if (node === undefined) throw new FailedError(`the firewall rules of ${target} were not read`, { host: target })
-  return node.netfilter
-}
+const netfilterNow = async (world: World, target: string) => (await readNode(world, ['netfilter'], target)).netfilter
 
 /** Restores missing ipsets. Must run before the rules are restored, which name them. */
 async function restoreSets(world: World, target: string, names: readonly string[]): Promise<void> {

@@ -11,7 +11,7 @@ import { parse, print } from '../../cluster/netfilter/ruleset.ts'
 import { type BoundOperation, bind, type Operation, type TaskContext } from '../../engine/model.ts'
 import { type Facts, type FamilyName, type NodeFacts, withNode } from '../../model/facts/facts.ts'
 import { waitFor } from '../../model/steps/wait-for.ts'
-import type { World } from '../../model/steps/world.ts'
+import { readNode, type World } from '../../model/steps/world.ts'
 import { type Owner, type OwnerName, owners } from './owners.ts'
 
 /** Everything on a node that belongs to one owner. */
@@ -104,7 +104,7 @@ async function remove(world: World, target: string, owned: Owned, owner: Owner, 
       break
     } catch (error) {
       if (!(error instanceof CommandFailedError) || task.signal.aborted) throw error
-      const now = ownedBy(await factsOf(world, target, owner), owner)
+      const now = await ownedNow(world, target, owner)
       if (isDeepStrictEqual(now?.rulesets, wanted.rulesets)) throw error
       task.say('the rules have changed in the meantime; trying again')
       wanted = now
@@ -135,7 +135,7 @@ async function destroySets(
       } catch (error) {
         if (!(error instanceof CommandFailedError)) throw error
         // ipset ends at the first set that it can't destroy. Those before it are gone.
-        left = ownedBy(await factsOf(world, target, owner), owner)?.ipsets ?? []
+        left = (await ownedNow(world, target, owner))?.ipsets ?? []
         return left.length === 0 ? null : error.message
       }
     },
@@ -148,11 +148,8 @@ const withPods = ['iptables', 'network', 'sandboxes'] as const
 /** What must be read to know an owner's rules. */
 export const readsOf = ({ dependsOnPods }: Owner): readonly FamilyName[] => (dependsOnPods ? withPods : ['iptables'])
 
-async function factsOf(world: World, target: string, owner: Owner): Promise<NodeFacts> {
-  const node = (await world.look(readsOf(owner), [target])).nodes[target]
-  if (!node) throw new FailedError(`${target}: its rules were not read`, { host: target })
-  return node
-}
+const ownedNow = async (world: World, target: string, owner: Owner): Promise<Owned | null> =>
+  ownedBy(await readNode(world, readsOf(owner), target), owner)
 
 /**
  * Removes everything that the owner has now, whatever was planned. Gives whether there was anything.
@@ -165,7 +162,7 @@ export async function purge(
   task: TaskContext,
   now?: NodeFacts,
 ): Promise<boolean> {
-  const owned = ownedBy(now ?? (await factsOf(world, target, owner)), owner)
+  const owned = now ? ownedBy(now, owner) : await ownedNow(world, target, owner)
   if (owned) await remove(world, target, owned, owner, task)
   return owned !== null
 }
@@ -196,7 +193,7 @@ export const netfilterPurged: Operation<Facts, World, { owner: OwnerName }, Purg
   }),
   apply: (world, target, change, task) => remove(world, target, change, owners[change.owner], task),
   async verify(world, target, change) {
-    const left = purgeOf(await factsOf(world, target, owners[change.owner]), change.owner)
+    const left = await ownedNow(world, target, owners[change.owner])
     if (left)
       throw new FailedError(`${target} still has rules of ${change.owner}, or has them again: ${listed(left)}`, {
         host: target,

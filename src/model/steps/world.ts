@@ -110,3 +110,10 @@ export function mustAnswer(kube: Facts['kube']): Facts['kube'] {
 /** What the Kubernetes API has now. @throws as `mustAnswer` */
 export const readKube = async (world: Pick<World, 'look'>): Promise<Facts['kube']> =>
   mustAnswer((await world.look(['kube'])).kube)
+
+/** A node with these families as they are now. @throws FailedError when the facts lack the node */
+export async function readNode(world: World, families: readonly FamilyName[], name: string): Promise<NodeFacts> {
+  const node = (await world.look(families, [name])).nodes[name]
+  if (node === undefined) throw new FailedError(`${name} does not answer`, { host: name })
+  return node
+}

@@ -6,15 +6,11 @@ import { CLUSTER, type TaskContext } from '../../engine/model.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
 import { HopelessError, waitFor } from '../../model/steps/wait-for.ts'
-import type { World } from '../../model/steps/world.ts'
+import { readNode, type World } from '../../model/steps/world.ts'
 import { keepServices, releaseServices } from '../gentle-restart/services-kept.ts'
 import { finishRestart, type RestartChange, restart, restartAlone, restartProblem } from './stop-start-restart.ts'
 
-async function lookAt(world: World, target: string): Promise<NodeFacts> {
-  const node = (await world.look(['unit', 'cni-dirs', 'etcd-health'], [target])).nodes[target]
-  if (node === undefined) throw new FailedError(`${target} does not answer`, { host: target })
-  return node
-}
+const lookAt = (world: World, target: string) => readNode(world, ['unit', 'cni-dirs', 'etcd-health'], target)
 
 /** The round has judged etcd, and the next round judges the result. So this waits only while this node is coming back. */
 async function restartInRound(world: World, node: NodeFacts, change: RestartChange, task: TaskContext): Promise<void> {
