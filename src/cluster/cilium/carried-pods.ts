@@ -6,7 +6,7 @@ import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { type About, about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import type { Sandbox } from '../pods/containerd.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
-import { hasEnded, unreadProblem, waitingProblem } from '../pods/readiness.ts'
+import { moveProblem } from '../pods/readiness.ts'
 import type { Pod } from '../pods/turns.ts'
 import { readAgentLog } from './agent-checks.ts'
 import { linksProblem, routingProblem } from './health.ts'
@@ -39,23 +39,8 @@ export function podsProblem(
   move: Move,
   ready: readonly string[],
 ): string | null {
-  const unread = unreadProblem(facts, target)
-  if (unread !== null) return unread
   const left = sandboxesOn(facts, target, network === 'cilium' ? 'flannel' : 'cilium', move)
-  if (left.length > 0) return `${left.length} pods are still on the old network (${firstFew(left.map(namespacedName))})`
-  const expected = facts.kube.pods.filter(
-    (pod) => pod.node === target && ready.includes(namespacedName(pod)) && !hasEnded(pod),
-  )
-  // For a moment after its sandbox was stopped, a pod is still Ready in the API.
-  const runs = (pod: Pod) =>
-    pod.ready &&
-    facts.nodes[target]?.sandboxes?.some(
-      (one) => one.ready && namespacedName(one) === namespacedName(pod) && one.ip === pod.ip,
-    )
-  const waiting = waitingProblem(
-    expected,
-    expected.filter((pod) => !runs(pod)),
-  )
+  const waiting = moveProblem(facts, target, left, ready)
   if (waiting !== null || network === 'flannel') return waiting
   const [unmanaged] = withoutEndpoint(facts, target).filter(({ namespace }) => namespace === 'kube-system')
   return unmanaged ? `${namespacedName(unmanaged)} has no CiliumEndpoint with its address yet` : null

@@ -4,7 +4,6 @@
  */
 
 import { mustWrite, script } from '../../access/ssh/run.ts'
-import { FailedError } from '../../base/errors.ts'
 import { goneHostPorts } from '../../changes/cleanup/owners.ts'
 import { purge } from '../../changes/cleanup/purge.ts'
 import { containerOfFlannelFile, forgetContainers } from '../../cluster/flannel/files.ts'
@@ -12,8 +11,8 @@ import type { CniFacts } from '../../cluster/host/cni.ts'
 import { ciliumNetworks } from '../../cluster/host/cni-files.ts'
 import type { SandboxesFacts } from '../../cluster/pods/containerd.ts'
 import type { TaskContext } from '../../engine/model.ts'
-import type { NodeFacts } from '../../model/facts/facts.ts'
-import type { World } from '../../model/steps/world.ts'
+import { readNode, type World } from '../../model/steps/world.ts'
+import { type PodMove, recreatePods, waitForPods } from './recreate.ts'
 
 // Source: containerd/go-cni cni.go. A stale rule for port 80 can lead to a pod that is gone (rke#3440).
 
@@ -39,25 +38,13 @@ export const withoutLeftovers = ({ files }: CniFacts): CniFacts => ({
   files: Object.fromEntries(Object.entries(files).filter(([path]) => !isCiliumResult(path))),
 })
 
-/** Reads the node before its first pod moves, for `removeLeftovers`. */
-export async function readLeftovers(world: World, target: string): Promise<NodeFacts> {
-  const node = (await world.look(['cni', 'netfilter'], [target])).nodes[target]
-  if (!node) throw new FailedError(`${target} could not be read`, { host: target })
-  return node
-}
-
 const removeCiliumResults = 'for network in "$@"; do rm -f -- /var/lib/cni/results/"$network"-*; done'
 
-/**
- * Removes host ports, leases and caches of deleted pods, once the node's pods are back on flannel.
- * @param before the node before its first pod was moved
- */
-export async function removeLeftovers(
-  world: World,
-  target: string,
-  before: NodeFacts,
-  task: TaskContext,
-): Promise<void> {
+/** Moves a node's pods to flannel, and then removes the host ports, leases and caches of deleted pods. */
+export async function returnPods(world: World, target: string, move: PodMove, task: TaskContext): Promise<void> {
+  const before = await readNode(world, ['cni', 'netfilter'], target)
+  await recreatePods(world, target, move, task)
+  await waitForPods(world, target, move, task)
   await purge(world, target, goneHostPorts(before), task)
   const { sandboxes = null } = (await world.look(['sandboxes'], [target])).nodes[target] ?? {}
   for (const command of [

@@ -107,13 +107,16 @@ export async function stopSandboxes(
   await waitFor(world, task, `sandboxes on ${target} to stop`, stop, 500)
 }
 
-interface Move {
-  /** Families that `hasMoved` needs. */
+/** How the pods of one node go to a network. */
+export interface PodMove {
+  /** Families that `hasMoved` and `problem` need. */
   reads: readonly FamilyName[]
   /** The sandboxes to stop. */
   pick(facts: Facts): readonly Sandbox[]
   /** Whether a pod runs on the new network. */
   hasMoved(facts: Facts, pod: Pod): boolean
+  /** Why the node's pods do not all run there, or null. */
+  problem(facts: Facts): string | null
   /** Pods that were ready before. */
   ready: readonly string[]
   /**
@@ -127,14 +130,20 @@ interface Move {
 const mostPorts = 4
 
 /** Stops a node's sandboxes in turns. Each turn begins when the pods that it needs serve again. */
-export async function recreatePods(world: World, target: string, move: Move, task: TaskContext): Promise<void> {
+export async function recreatePods(world: World, target: string, move: PodMove, task: TaskContext): Promise<void> {
   const facts = await readPods(world, target, task)
   await withHostPortsUpdated(world, target, facts, move.pick(facts), task, () =>
     stopInTurns(world, target, move, facts, task),
   )
 }
 
-async function stopInTurns(world: World, target: string, move: Move, facts: Facts, task: TaskContext): Promise<void> {
+async function stopInTurns(
+  world: World,
+  target: string,
+  move: PodMove,
+  facts: Facts,
+  task: TaskContext,
+): Promise<void> {
   const pods = podsOn(facts, target)
   const sandboxes = move.pick(facts)
   const stopping = new Set(sandboxes.map(namespacedName))
@@ -176,7 +185,7 @@ const patienceMs = 30_000
 async function waitUntilServing(
   world: World,
   target: string,
-  move: Move,
+  move: PodMove,
   needed: readonly Pod[],
   openBefore: readonly Pair[],
   task: TaskContext,
@@ -203,7 +212,7 @@ async function waitUntilServing(
     )
     return null
   }
-  await waitForPods(world, target, move.reads, problem, task)
+  await waitForPods(world, target, { ...move, problem }, task)
 }
 
 /** Until the probe knows a pod's new address, it counts an outage. */
@@ -244,15 +253,11 @@ async function readPods(world: World, target: string, task: TaskContext): Promis
   return facts
 }
 
-/**
- * Waits until `problem` returns null. Meanwhile the probe that measures the outage gets the pods' new addresses.
- * @param problem why the node's pods do not run on the new network, or null
- */
+/** Waits until `problem` returns null. Meanwhile the probe that measures the outage gets the pods' new addresses. */
 export async function waitForPods(
   world: World,
   target: string,
-  reads: readonly FamilyName[],
-  problem: (facts: Facts) => string | null | Promise<string | null>,
+  { reads, problem }: { reads: PodMove['reads']; problem(facts: Facts): string | null | Promise<string | null> },
   task: TaskContext,
 ): Promise<void> {
   const look = async () => problem(await world.look(reads, [target]))

@@ -8,7 +8,7 @@ import { ciliumPodRange } from '../../cluster/cilium/kept-range.ts'
 import { flannelLease } from '../../cluster/flannel/files.ts'
 import type { Sandbox } from '../../cluster/pods/containerd.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import type { Operation, TaskContext } from '../../engine/model.ts'
+import type { Operation } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -16,9 +16,10 @@ import { firstFew } from '../../model/steps/finding.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
 import type { World } from '../../model/steps/world.ts'
 import { hasRuleInTheWay } from './host-ports.ts'
-import { readLeftovers, removeLeftovers } from './pod-leftovers.ts'
+import { returnPods } from './pod-leftovers.ts'
 import {
   changeOf,
+  type PodMove,
   type PodsChange,
   readyPods,
   recreatePods,
@@ -41,37 +42,17 @@ export function sandboxesToMove(facts: Facts, target: string, network: Network, 
   ]
 }
 
-async function movePods(
-  world: World,
-  target: string,
-  network: Network,
-  how: { ready: readonly string[]; isConnected: boolean },
-  task: TaskContext,
-): Promise<void> {
-  const { move } = world.inventory.cilium
-  await recreatePods(
-    world,
-    target,
-    {
-      reads: ['kube', 'sandboxes'],
-      pick: (facts) => sandboxesToMove(facts, target, network, move),
-      hasMoved: (facts, pod) => isInCidr(pod.ip, ciliumPodRange(facts, move)) === (network === 'cilium'),
-      ...how,
-    },
-    task,
-  )
-}
-
-async function waitUntilMoved(
-  world: World,
-  target: string,
-  network: Network,
-  ready: readonly string[],
-  task: TaskContext,
-): Promise<void> {
-  const { move } = world.inventory.cilium
-  const problem = (facts: Facts) => podsProblem(facts, target, network, move, ready)
-  await waitForPods(world, target, ['sandboxes', 'kube'], problem, task)
+function towards(network: Network, { inventory }: World, target: string, ready: readonly string[]): PodMove {
+  const { move } = inventory.cilium
+  return {
+    reads: ['kube', 'sandboxes'],
+    pick: (facts) => sandboxesToMove(facts, target, network, move),
+    hasMoved: (facts, pod) => isInCidr(pod.ip, ciliumPodRange(facts, move)) === (network === 'cilium'),
+    problem: (facts) => podsProblem(facts, target, network, move, ready),
+    ready,
+    // People roll back because Cilium fails.
+    isConnected: network === 'cilium',
+  }
 }
 
 export const podsRecreated: Operation<Facts, World, { move: Move }, PodsChange> = {
@@ -86,15 +67,16 @@ export const podsRecreated: Operation<Facts, World, { move: Move }, PodsChange> 
   // Pods come and go between plan and run. That all of them move is what was planned.
   fingerprint: () => null,
   render: renderPods,
-  apply: (world, target, { ready }, task) => movePods(world, target, 'cilium', { ready, isConnected: true }, task),
-  verify: (world, target, change, task) => waitUntilMoved(world, target, 'cilium', change.ready, task),
+  apply: (world, target, { ready }, task) => recreatePods(world, target, towards('cilium', world, target, ready), task),
+  verify: (world, target, { ready }, task) => waitForPods(world, target, towards('cilium', world, target, ready), task),
   undo: { notNeeded: 'another step of the rollback moves the pods back, once K3s runs flannel again' },
 }
 
 /** The same where pods on flannel and on Cilium may not reach each other: flannel is gone, or policies are closed. */
 export const podsRecreatedApart: typeof podsRecreated = {
   ...podsRecreated,
-  apply: (world, target, { ready }, task) => movePods(world, target, 'cilium', { ready, isConnected: false }, task),
+  apply: (world, target, { ready }, task) =>
+    recreatePods(world, target, { ...towards('cilium', world, target, ready), isConnected: false }, task),
 }
 
 /** Pods whose containers can't start, for reasons that no network repairs. */
@@ -113,7 +95,6 @@ export const podsToFlannelOnRollback = onRollback({
   note: (facts, target) => ({ ready: readyPods(facts, target) }),
   how: 'recreate the pods on flannel, DNS first; remove host ports, leases and caches of deleted pods',
   async run(world, target, { ready: readyBefore }, task) {
-    const before = await readLeftovers(world, target)
     const failing = failingPods(await world.look(['kube'], [target]), target)
     const ready = readyBefore.filter((name) => !failing.includes(name))
     if (ready.length < readyBefore.length)
@@ -121,9 +102,6 @@ export const podsToFlannelOnRollback = onRollback({
         `failing ${target}`,
         `${target}: migrate did not wait for these pods, because they were failing before they moved back to flannel: ${firstFew(failing)}`,
       )
-    // People roll back because Cilium fails.
-    await movePods(world, target, 'flannel', { ready, isConnected: false }, task)
-    await waitUntilMoved(world, target, 'flannel', ready, task)
-    await removeLeftovers(world, target, before, task)
+    await returnPods(world, target, towards('flannel', world, target, ready), task)
   },
 })
