@@ -8,9 +8,7 @@ import { type Facts, withNode } from '../../model/facts/facts.ts'
 import type { World } from '../../model/steps/world.ts'
 import { type Login, loginsFor, readLogins } from './pull-logins.ts'
 
-interface ImagesChange {
-  missing: string[]
-}
+const imagesChange = z.object({ missing: z.array(z.string().regex(/^[^-]/, 'expected the name of an image')) })
 
 /** containerd adds `docker.io/` to images of Docker Hub, and lists a digest without the tag: only the digest counts then. */
 const asListed = (image: string) => image.replace(/^docker\.io\//, '').replace(/:[^:/@]+@/, '@')
@@ -42,7 +40,7 @@ async function pull(node: Node, image: string, [login, ...others]: Login[], rema
 }
 
 /** Pulls images before they are needed, because nothing can be pulled during the outage. */
-export const imagesPresent: Operation<Facts, World, readonly string[], ImagesChange> = {
+export const imagesPresent: Operation<Facts, World, readonly string[], z.infer<typeof imagesChange>> = {
   name: 'images.present',
   reads: ['images'],
   diff(facts, target, wanted) {
@@ -68,7 +66,7 @@ export const imagesPresent: Operation<Facts, World, readonly string[], ImagesCha
     const left = missingImages(await world.look(['images'], [target]), target, change.missing)
     if (left.length > 0) throw new FailedError(`still missing after the pull: ${left.join(', ')}`, { host: target })
   },
-  undoUses: z.object({ missing: z.array(z.string().regex(/^[^-]/, 'expected the name of an image')) }),
+  undoUses: imagesChange,
   undo: {
     how: 'remove the images that were pulled',
     async run(world, target, change, task) {

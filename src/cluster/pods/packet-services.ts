@@ -1,6 +1,8 @@
 /** Pods that need Services translated in their packets, and not when a program connects. */
+
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import { isOfServiceLb } from './turns.ts'
 
 /*
  * Without kube-proxy, Cilium translates at connect, so open connections of pods to Services end when it takes over.
@@ -12,14 +14,12 @@ type Kind = readonly [what: string, isOne: (pod: KubePod) => boolean]
 
 const labelled = (pattern: RegExp) => (pod: KubePod) => Object.keys(pod.labels).some((key) => pattern.test(key))
 
-const isServiceLb = labelled(/^svccontroller\.k3s\.cattle\.io\/svcname$/)
-
 /** Cilium serves the addresses of ServiceLB itself, and NET_ADMIN has other uses. So these may do without. */
 const mayDoWithout: readonly Kind[] = [
-  ["ServiceLB's pods", isServiceLb],
+  ["ServiceLB's pods", isOfServiceLb],
   [
     'pods with NET_ADMIN, such as a VPN server',
-    (pod) => pod.managesNetwork === 'may-route' && !pod.hostNetwork && !isServiceLb(pod),
+    (pod) => pod.managesNetwork === 'may-route' && !pod.hostNetwork && !isOfServiceLb(pod),
   ],
 ]
 

@@ -1,25 +1,20 @@
 /** Packets that show what Cilium's programs would do on a node, before any real one gets there. Pure. */
+
 import ipaddr from 'ipaddr.js'
 import type { KubePod } from '../../access/kube/facts.ts'
 import { ciliumOf } from '../../cluster/policies/enforcers.ts'
 import { evaluatorOf } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { backendsOf } from '../../traffic/probes/pair-policies.ts'
+import type { Given } from './requests.ts'
 
 /**
  * forbidden: from a pod to one whose policies refuse it. from-node: to the same pod, as the kubelet's probes.
  * to-itself: from that pod to a Service that has no other. after-itself: as `forbidden`, right after it.
+ * `-` only prepares or clears up.
  */
-type DryRun = 'forbidden' | 'from-node' | 'to-itself' | 'after-itself'
-
-interface DryPacket {
-  /** `-`: it only prepares or clears up. */
-  name: DryRun | '-'
-  /** The pod whose program gets it, by its address. Absent: the node's program. */
-  by?: string
-  /** In base64. */
-  frame: string
-}
+type DryRun = 'forbidden' | 'from-node' | 'to-itself' | 'after-itself' | '-'
+type DryPacket = Given<'try-release'>['packets'][number] & { name: DryRun }
 
 /** No policy names it. */
 const closedPort = 1
@@ -79,7 +74,7 @@ export function dryPackets(facts: Facts, node: string, router: string, firstPort
   const pair = pairs.find(({ server }) => services.has(server)) ?? pairs[0]
   if (pair === undefined) return []
   const { client, server } = pair
-  const packet = (name: DryPacket['name'], by: string, port: number): DryPacket => ({
+  const packet = (name: DryRun, by: string, port: number): DryPacket => ({
     name,
     ...(by !== 'node' && { by }),
     frame: syn(by === 'node' ? router : by, port, server, closedPort),
