@@ -1,14 +1,13 @@
 import { z } from 'zod'
 import { managerSchema } from '../../access/kube/managed-by.ts'
+import { list, selectorSchema } from '../../access/kube/policy-spec.ts'
 import { markNames } from './names.ts'
 
 const labels = z.record(z.string(), z.string())
 const named = { namespace: z.string(), name: z.string() }
 
-const selector = z.object({
-  matchLabels: labels,
-  matchExpressions: z.array(z.object({ key: z.string(), operator: z.string(), values: z.array(z.string()) })),
-})
+const texts = list(z.string())
+const selectors = list(selectorSchema)
 
 const service = z.object({
   ...named,
@@ -27,28 +26,29 @@ const service = z.object({
   hasCleanupFinalizer: z.boolean(),
 })
 
-const pool = z.object({
+/** With MetalLB's defaults, so it also reads the fields of an IPAddressPool and of its serviceAllocation. */
+export const poolSchema = z.object({
   name: z.string(),
-  labels,
+  labels: labels.default({}),
   /** As written: networks and ranges. */
-  addresses: z.array(z.string()),
-  autoAssign: z.boolean(),
-  avoidBuggyIPs: z.boolean(),
-  priority: z.number(),
-  namespaces: z.array(z.string()),
-  namespaceSelectors: z.array(selector),
-  serviceSelectors: z.array(selector),
+  addresses: texts,
+  autoAssign: z.boolean().default(true),
+  avoidBuggyIPs: z.boolean().default(false),
+  priority: z.number().default(0),
+  namespaces: texts,
+  namespaceSelectors: selectors,
+  serviceSelectors: selectors,
 })
 
-const advertisement = z.object({
+export const advertisementSchema = z.object({
   name: z.string(),
   isOff: z.boolean(),
-  pools: z.array(z.string()),
-  poolSelectors: z.array(selector),
+  pools: texts,
+  poolSelectors: selectors,
   /** As its owner wrote them, also while it is off. */
-  nodeSelectors: z.array(selector),
-  serviceSelectors: z.array(selector),
-  interfaces: z.array(z.string()),
+  nodeSelectors: selectors,
+  serviceSelectors: selectors,
+  interfaces: texts,
 })
 
 /** Who writes MetalLB's objects. */
@@ -65,8 +65,8 @@ const metalLb = z.object({
   /** --ignore-exclude-lb */
   ignoresExclusion: z.boolean(),
   hasPeers: z.boolean(),
-  pools: z.array(pool),
-  advertisements: z.array(advertisement),
+  pools: z.array(poolSchema),
+  advertisements: z.array(advertisementSchema),
   /** Services that a speaker says it announces, as `namespace/name`. */
   announced: z.array(z.string()),
   keepers: z.array(keeper),
@@ -90,8 +90,8 @@ export type Balancers = z.infer<typeof balancersSchema>
 export type BalancedService = z.infer<typeof service>
 export type Marks = BalancedService['marks']
 export type MetalLb = z.infer<typeof metalLb>
-export type MetalLbPool = z.infer<typeof pool>
-export type Advertisement = z.infer<typeof advertisement>
+export type MetalLbPool = z.infer<typeof poolSchema>
+export type Advertisement = z.infer<typeof advertisementSchema>
 export type Keeper = z.infer<typeof keeper>
 
 declare module '../../model/facts/facts.ts' {

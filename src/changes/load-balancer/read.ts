@@ -1,9 +1,17 @@
 import { z } from 'zod'
 import type { KindRef, KubeApi, KubeObject } from '../../access/kube/api.ts'
-import { list, selectorSchema } from '../../access/kube/policy-spec.ts'
+import { list } from '../../access/kube/policy-spec.ts'
 import { listOf } from '../../access/kube/read.ts'
 import { FailedError } from '../../base/errors.ts'
-import type { Advertisement, BalancedService, Balancers, MetalLb, MetalLbPool } from './facts.ts'
+import {
+  type Advertisement,
+  advertisementSchema,
+  type BalancedService,
+  type Balancers,
+  type MetalLb,
+  type MetalLbPool,
+  poolSchema,
+} from './facts.ts'
 import { keepersOf } from './keepers.ts'
 import { ciliumOperator, cleanupFinalizer, kinds, markNames, marks, titleOf, writtenAnnotation } from './names.ts'
 import { formerOf, isOff } from './switched.ts'
@@ -11,7 +19,6 @@ import { formerOf, isOff } from './switched.ts'
 const text = z.string().nullish()
 const anyObject = z.custom<KubeObject>()
 const texts = list(z.string())
-const selectors = list(selectorSchema)
 
 const serviceSchema = z.object({
   spec: z.object({ type: text, loadBalancerClass: text, loadBalancerIP: text }),
@@ -21,34 +28,6 @@ const serviceSchema = z.object({
 const podTemplate = z.object({ spec: z.object({ containers: list(z.object({ image: text, args: texts })) }) })
 const workloadSchema = z.object({ spec: z.object({ template: podTemplate.nullish() }).nullish() })
 const bindingSchema = z.object({ subjects: list(z.object({ namespace: text })) })
-
-const poolSchema = z.object({
-  spec: z.object({
-    addresses: texts,
-    autoAssign: z.boolean().default(true),
-    avoidBuggyIPs: z.boolean().default(false),
-    serviceAllocation: z
-      .object({
-        priority: z.number().default(0),
-        namespaces: texts,
-        namespaceSelectors: selectors,
-        serviceSelectors: selectors,
-      })
-      .prefault({}),
-  }),
-})
-
-const advertisementSchema = z.object({
-  spec: z
-    .object({
-      ipAddressPools: texts,
-      ipAddressPoolSelectors: selectors,
-      nodeSelectors: selectors,
-      serviceSelectors: selectors,
-      interfaces: texts,
-    })
-    .prefault({}),
-})
 
 const announcedSchema = z.object({ status: z.object({ serviceNamespace: text, serviceName: text }).nullish() })
 
@@ -101,21 +80,20 @@ function containerOf(object: KubeObject, program: 'speaker' | 'controller') {
 }
 
 function poolOf(object: KubeObject): MetalLbPool {
-  const { serviceAllocation, ...spec } = parsed(poolSchema, object).spec
-  return { name: object.metadata.name, labels: object.metadata.labels ?? {}, ...spec, ...serviceAllocation }
+  const spec = Object(object.spec)
+  return parsed(poolSchema, object, { ...spec, ...spec.serviceAllocation, ...object.metadata })
 }
 
 function advertisementOf(object: KubeObject): Advertisement {
-  const { spec } = parsed(advertisementSchema, object)
-  return {
+  const spec = Object(object.spec)
+  return parsed(advertisementSchema, object, {
+    ...spec,
     name: object.metadata.name,
     isOff: isOff(object),
     pools: spec.ipAddressPools,
     poolSelectors: spec.ipAddressPoolSelectors,
-    nodeSelectors: isOff(object) ? parsed(selectors, object, formerOf(object)) : spec.nodeSelectors,
-    serviceSelectors: spec.serviceSelectors,
-    interfaces: spec.interfaces,
-  }
+    nodeSelectors: isOff(object) ? formerOf(object) : spec.nodeSelectors,
+  })
 }
 
 /** Any tenant can run the speaker's image. Only an administrator can give its namespace MetalLB's rights in the cluster. */
