@@ -1,8 +1,10 @@
 import { serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { admitsByAddress, outsideClientsOf } from '../../cluster/policies/outside-clients.ts'
 import { matches } from '../../cluster/policies/verdict.ts'
+import { flagsIn, withFlags } from '../../cluster/values/agent-flags.ts'
 import { isNamed, wordsAt } from '../../cluster/values/devices.ts'
-import { isOn } from '../../cluster/values/paths.ts'
+import { claimsAddresses } from '../../cluster/values/node-addresses.ts'
+import { isOff, isOn, type Values } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import { writtenValues } from '../../cluster/values/written.ts'
 import { CLUSTER, type Finding } from '../../engine/model.ts'
@@ -10,7 +12,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, firstFew, readAgain } from '../../model/steps/finding.ts'
+import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
 import type { Balancers } from './facts.ts'
 import { ifAny, kept, movable, readyPodsOf } from './findings.ts'
 import { metalLbStaysOff, staysOffCheck } from './keepers.ts'
@@ -35,7 +37,7 @@ function clientsArrive(
   layout: Layout,
   one: Placed,
   announcers: readonly string[],
-  mode: string,
+  values: Values,
 ): Finding | null {
   const service = facts.kube.services.find((known) => titleOf(known) === titleOf(one.service))
   if (service === undefined) return null
@@ -43,12 +45,12 @@ function clientsArrive(
   const withPod = new Set(readyPodsOf(facts, one).map(({ node }) => node))
   const withoutPod = announcers.filter((name) => !withPod.has(name))
   // With direct server return, the pod's node sees the client: Cilium's kubeproxy-free.rst.
-  const isDirect = (inMode: string) =>
-    inMode === 'dsr' || (inMode === 'hybrid' && service.ports.every(({ protocol }) => protocol === 'TCP'))
+  const directModes = service.ports.every(({ protocol }) => protocol === 'TCP') ? ['dsr', 'hybrid'] : ['dsr']
+  const isDirect = (those: Values) => directModes.includes(String(valueAt(those, 'loadBalancer.mode')))
   const needsClient = admitsByAddress(facts, { ...service, addresses: one.addresses })
   const isForwarded = withoutPod.length > 0 || (!service.localOnly && withPod.size > 1)
   // Cluster is safe only once the cluster has that mode, and not while the values merely ask for it.
-  const isClusterSafe = !needsClient || isDirect(service.localOnly ? presentSettings(facts).mode : mode)
+  const isClusterSafe = !needsClient || isDirect(service.localOnly ? presentValues(facts) : values)
   const stay = `remove l2announcements from your values${layout.from === 'MetalLB' ? '' : ' and cilium.loadBalancerPool from the inventory'}, so that ${layout.from} stays`
   if (isForwarded && !isClusterSafe)
     return reached.harms(
@@ -81,7 +83,8 @@ function outsideNetworks({ service, addresses: [address = ''] }: Placed): Findin
   )
 }
 
-function announcersFit(facts: Facts, layout: Layout, { devices, mode }: Settings): Finding[] {
+function announcersFit(facts: Facts, layout: Layout, values: Values): Finding[] {
+  const devices = wordsAt(values, 'devices')
   const found = layout.placed.flatMap((one): Finding[] => {
     const policies = policiesFor(one, layout.policies)
     const [address = ''] = one.addresses
@@ -106,10 +109,10 @@ function announcersFit(facts: Facts, layout: Layout, { devices, mode }: Settings
       ),
       // MetalLB needs the same of the router.
       interfaces.length > 0 || layout.from === 'MetalLB' ? null : outsideNetworks(one),
-      clientsArrive(facts, layout, one, nodes, mode),
+      clientsArrive(facts, layout, one, nodes, values),
     ].filter((finding) => finding !== null)
   })
-  return found.length > 0 ? found : [reached.fine('no obstacle is known')]
+  return orFine(found, reached, 'no obstacle is known')
 }
 
 function nobodyElse({ pools, policies }: Balancers): Finding[] {
@@ -122,34 +125,18 @@ function nobodyElse({ pools, policies }: Balancers): Finding[] {
   )
 }
 
-/** Of Cilium: as the person's values will set them, or as they are. */
-interface Settings {
-  isIpamOn: boolean
-  /** Empty: every interface with an address. */
-  devices: readonly string[]
-  /** `loadBalancer.mode` */
-  mode: string
-}
-
 const wantsAnnouncements = (inventory: Inventory): boolean =>
   isOn(writtenValues(inventory.cilium), 'l2announcements.enabled')
 
-function wantedSettings(inventory: Inventory): Settings {
-  const { enableLBIPAM, defaultLBServiceIPAM, devices } = writtenValues(inventory.cilium)
-  return {
-    isIpamOn: enableLBIPAM !== false && (defaultLBServiceIPAM ?? 'lbipam') === 'lbipam',
-    devices: wordsAt({ devices: devices ?? inventory.cilium.devices }, 'devices'),
-    mode: String(valueAt(writtenValues(inventory.cilium), 'loadBalancer.mode') ?? 'snat'),
-  }
+function wantedValues({ cilium }: Inventory): Values {
+  const written = writtenValues(cilium)
+  return { ...written, devices: written.devices ?? cilium.devices }
 }
 
-function presentSettings({ kube }: Facts): Settings {
+/** Those that matter here, as Cilium's ConfigMap has them now. */
+function presentValues({ kube }: Facts): Values {
   const config = kube.cilium.config ?? {}
-  return {
-    isIpamOn: config['enable-lb-ipam'] !== 'false' && (config['default-lb-service-ipam'] ?? 'lbipam') === 'lbipam',
-    devices: wordsAt(config, 'devices'),
-    mode: config['bpf-lb-mode'] ?? 'snat',
-  }
+  return { ...withFlags({}, flagsIn({ config })), enableLBIPAM: config['enable-lb-ipam'] }
 }
 
 function nothingMoves(facts: Facts, { pools }: Balancers): Finding {
@@ -234,18 +221,16 @@ export const addressesAreKept: Rule = {
     const layout = layoutOf(now, inventory)
     if (layout === null)
       return kept.blocks('MetalLB has been removed since the plan was made', 'migrate rollback, then plan again')
-    const settings =
-      run.made.length > 0 && isAnnouncing(now) && !isAnnouncing(run.facts)
-        ? presentSettings(now)
-        : wantedSettings(inventory)
+    const isApplied = run.made.length > 0 && isAnnouncing(now) && !isAnnouncing(run.facts)
+    const values = isApplied ? presentValues(now) : wantedValues(inventory)
     const noAddress = 'with these values Cilium gives Services no address'
     return [
       ...(layout.from === 'MetalLB' ? metalLbAddressesKept(layout) : poolFits(now, layout)),
-      ...(settings.isIpamOn
+      ...(claimsAddresses(values) && !isOff(values, 'enableLBIPAM')
         ? []
         : [movable.blocks(noAddress, 'remove enableLBIPAM and defaultLBServiceIPAM from your values')]),
       ...nobodyElse(balancers),
-      ...announcersFit(now, layout, settings),
+      ...announcersFit(now, layout, values),
     ]
   },
   reason:

@@ -66,7 +66,7 @@ export const leftToItsClass = (service: BalancedService): Placed => ({
   marks: service.addresses.length > 0 ? { announce: 'false' } : {},
 })
 
-function* addressesIn(ranges: readonly AddressRange[]): Generator<string> {
+export function* addressesIn(ranges: readonly AddressRange[]): Generator<string> {
   for (const { first, last } of ranges) for (let number = first; number <= last; number++) yield addressOf(number)
 }
 

@@ -2,14 +2,14 @@
 import { z } from 'zod'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { script } from '../../access/ssh/run.ts'
-import { addressOf, isInRanges } from '../../base/address-range.ts'
+import { isInRanges } from '../../base/address-range.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew, namesOf, readAgain } from '../../model/steps/finding.ts'
-import { layoutOfPool, rangesOf } from './layout.ts'
+import { addressesIn, layoutOfPool, rangesOf } from './layout.ts'
 import { addressesOfNodes } from './pool-checks.ts'
 
 export const poolAnswersSchema = z.object({
@@ -39,9 +39,7 @@ const networksOf = ({ network }: NodeFacts): string[] => network.links.flatMap((
 /** Those that Services get now, and then the pool's first. Not those that the cluster has already. */
 function addressesToAsk(facts: Facts, pool: string): string[] {
   const planned = layoutOfPool(facts, pool).placed.flatMap(({ addresses }) => addresses)
-  const first = rangesOf([pool], true).flatMap(({ first, last }) =>
-    Array.from({ length: Math.min(last - first + 1, mostAsked) }, (_, at) => addressOf(first + at)),
-  )
+  const first = addressesIn(rangesOf([pool], true)).take(mostAsked)
   const ours = new Set([
     ...facts.kube.services.flatMap(({ addresses = [] }) => addresses),
     ...addressesOfNodes(facts).map((one) => one.split('/')[0]),

@@ -74,7 +74,7 @@ function flagsOfArguments(args: readonly string[]): [string, string][] {
   })
 }
 
-type Sources = { config: unknown; env: unknown; args: unknown }
+type Sources = { config?: unknown; env?: unknown; args?: unknown }
 
 /** Each flag that is given to an agent, the weakest first. */
 export const allFlagsIn = ({ config, env, args }: Sources): [string, unknown][] => [
