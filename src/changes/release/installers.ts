@@ -7,6 +7,7 @@ import { run } from '../../base/program.ts'
 import { readableCommand } from '../../base/quote.ts'
 import { hasLabels } from '../../cluster/cilium/labels.ts'
 import { keptByHelm } from '../../cluster/values/safeguards.ts'
+import { valueAt } from '../../cluster/values/value-checks.ts'
 import { sha256 } from '../../engine/json.ts'
 import { type TaskContext, toDo } from '../../engine/model.ts'
 import { readOwnFile } from '../../engine/own-file.ts'
@@ -68,16 +69,12 @@ interface ChartInstaller {
   apply(release: ChartRelease, task: TaskContext): Promise<void>
   /** Changes only the values, as far as the installer can. */
   setValues(release: ChartRelease, task: TaskContext): Promise<void>
-  /** Applies the present values again, if that failed before. */
-  retry(): Promise<void>
-  /** Ends what the installer still does by itself, and waits for nothing. `remove` must follow. */
-  beginRemoval(): Promise<void>
   /** Succeeds if the chart is not installed. */
   remove(task: TaskContext): Promise<void>
 }
 
 /** Plans and journals hold values without their secrets. This installer puts them back. */
-export function installerOf(world: World, by: InstalledBy): ChartInstaller {
+export function installerOf(world: World, by: InstalledBy) {
   const installer = by === 'helm' ? helm(world) : chartObject(world)
   const withRealValues =
     (act: ChartInstaller['apply']): ChartInstaller['apply'] =>
@@ -97,15 +94,7 @@ export function installerOf(world: World, by: InstalledBy): ChartInstaller {
   return {
     apply: withRealValues(installer.apply),
     setValues: withRealValues(installer.setValues),
-    async retry() {
-      await returnConfigToHelm(world.kube)
-      await installer.retry()
-    },
-    async beginRemoval() {
-      await keepValues(world)
-      await installer.beginRemoval()
-    },
-    async remove(task) {
+    async remove(task: TaskContext) {
       await keepValues(world)
       await installer.remove(task)
       await Promise.all([deleteSecretsNamespace(world.kube), deleteCertificates(world.kube)])
@@ -156,9 +145,6 @@ function helm(world: World): ChartInstaller {
   return {
     apply,
     setValues: apply,
-    // Only a record that succeeded has the present values.
-    retry: async () => {},
-    beginRemoval: async () => {},
     async remove(task) {
       await runHelm(['uninstall', name, '--namespace', namespace, '--ignore-not-found', '--wait=false'], '', task)
     },
@@ -189,27 +175,23 @@ function chartObject(world: World): ChartInstaller {
     async apply(release, task) {
       await refuseReinstall(kube)
       const existing = await kube.get(helmChart, name, namespace)
-      const had = sourceSchema.parse(existing?.spec ?? {})
-      const source = await sourceOf(world, release, had, task)
-      const object = helmChartObject(source, release.values)
+      const object = helmChartObject(await sourceOf(world, release, existing, task), release.values)
       if (!existing) {
         await kube.create(object)
         return
       }
-      await kube.patch(helmChart, name, namespace, { spec: { ...removalOf(had), ...Object(object.spec) } })
+      await kube.patch(helmChart, name, namespace, { spec: { ...noSource, ...Object(object.spec) } })
       await retryAfterFailure(kube)
     },
     async setValues(release, task) {
       await refuseReinstall(kube)
       const copy = await copyInstead(world, release, task)
-      const source = copy && { chart: null, repo: null, version: null, ...copy }
+      const source = copy && { ...noSource, ...copy }
       await kube.patch(helmChart, name, namespace, {
         spec: { ...source, valuesContent: release.values, failurePolicy },
       })
       await retryAfterFailure(kube)
     },
-    retry: () => retryAfterFailure(kube),
-    beginRemoval: () => deleteChartObject(kube),
     async remove(task) {
       await deleteChartObject(kube)
       let idleSinceMs: number | null = null
@@ -246,29 +228,21 @@ async function remindHelmController({ kube, clock }: World): Promise<void> {
   await patchIfThere(kube, { metadata: { annotations } })
 }
 
-/** The fields of a HelmChart object that say where its chart comes from. */
-const sourceSchema = z.object({
-  chart: z.string().nullish(),
-  repo: z.string().nullish(),
-  version: z.string().nullish(),
-  chartContent: z.string().nullish(),
-})
-type Source = z.infer<typeof sourceSchema>
-
 /** For a merge patch: K3s would go on asking a repository that stays beside a chart's content. */
-const removalOf = (source: Source) => Object.fromEntries(Object.keys(source).map((key) => [key, null]))
+const noSource = { chart: null, repo: null, version: null, chartContent: null }
 
-async function sourceOf(world: World, release: ChartRelease, had: Source, task: TaskContext): Promise<Source> {
+/** The fields of a HelmChart object that say where its chart comes from. */
+async function sourceOf(world: World, release: ChartRelease, existing: KubeObject | null, task: TaskContext) {
   const { chart, version } = release
   if ('repo' in chart) return (await copyInstead(world, release, task)) ?? { chart: name, repo: chart.repo, version }
   // The file may be gone since.
-  const { chartContent } = had
+  const chartContent = String(valueAt(existing, 'spec.chartContent') ?? '')
   if (chartContent && sha256(Buffer.from(chartContent, 'base64')) === chart.sha256) return { chartContent }
   return { chartContent: (await packedChart(world, chart)).content.toString('base64') }
 }
 
 /** The run's copy, if the repository no longer gives the chart. */
-async function copyInstead(world: World, { chart, version }: ChartRelease, task: TaskContext): Promise<Source | null> {
+async function copyInstead(world: World, { chart, version }: ChartRelease, task: TaskContext) {
   if (!('repo' in chart)) return null
   const copy = await world.lostChart?.(chart.repo, version)
   if (!copy) return null

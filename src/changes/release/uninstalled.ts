@@ -6,7 +6,8 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { waitFor, watchFor } from '../../model/steps/wait-for.ts'
 import { readKube, type World } from '../../model/steps/world.ts'
-import { type InstalledBy, installerOf } from './installers.ts'
+import { deleteChartObject, type InstalledBy, installerOf } from './installers.ts'
+import { keepValues } from './real-values.ts'
 
 /*
  * Measured with 1.13.9: without the DaemonSet, nodes become NotReady, running pods go on talking, and the sandboxes of
@@ -107,7 +108,8 @@ export async function uninstallRelease(world: World, by: InstalledBy, task: Task
 /** Ends Cilium's operator and agents without helm. The uninstall begins first, so that no upgrade that is under way brings them back. */
 export async function stopCilium(world: World, task: TaskContext): Promise<void> {
   await stopOperator(world, task)
-  await installerOf(world, world.inventory.cilium.install).beginRemoval()
+  await keepValues(world)
+  if (world.inventory.cilium.install === 'helm-chart-object') await deleteChartObject(world.kube)
   await world.kube.delete(daemonSet, 'cilium', namespace)
   // One that its kubelet does not end is ended when its node is cleaned.
   await waitFor(world, task, "Cilium's agents to be deleted", async () => {

@@ -15,6 +15,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { ChangeBody } from '../../model/steps/step.ts'
 import { watchFor } from '../../model/steps/wait-for.ts'
 import { mustAnswer, readKube, type World } from '../../model/steps/world.ts'
+import { retryAfterFailure, returnConfigToHelm } from './helm-conflicts.ts'
 import { isHelmJob, isHelmJobWaiting, letHelmJobStart } from './helm-job.ts'
 import { type ChartRelease, type InstalledBy, installerOf } from './installers.ts'
 import { startWatch } from './start-watch.ts'
@@ -71,9 +72,12 @@ export async function setValues(
 ): Promise<void> {
   const { values } = release
   const { chart } = (await readKube(world)).cilium
-  const installer = installerOf(world, install)
-  if (!chart || !sameValues(chart.values, values)) await installer.setValues(release, task)
-  else await installer.retry()
+  if (!chart || !sameValues(chart.values, values)) await installerOf(world, install).setValues(release, task)
+  else {
+    await returnConfigToHelm(world.kube)
+    // A HelmChart object has the values also if helm has failed. helm's own record has them only if it succeeded.
+    if (install === 'helm-chart-object') await retryAfterFailure(world.kube)
+  }
   const watch = startWatch(world, task)
   await watchFor(world, task, "Cilium's release", async () => releaseProblem(world, values, watch))
   if (configProblem((await readKube(world)).cilium.config, values) !== null)
