@@ -6,6 +6,7 @@ import { ciliumPodRange } from '../../cluster/cilium/kept-range.ts'
 import { chartVersionOf } from '../../cluster/cilium/standing.ts'
 import { ipv6PodRange } from '../../cluster/flannel/network.ts'
 import { kubeProxyRuns } from '../../cluster/k3s/service-flags.ts'
+import { servesServices } from '../../cluster/values/datapath.ts'
 import { lackingValues } from '../../cluster/values/node-addresses.ts'
 import {
   configProblem,
@@ -14,7 +15,6 @@ import {
   markOf,
   routingOf,
   withRouting,
-  withServices,
 } from '../../cluster/values/routing-values.ts'
 import { servicesByCilium, withServingDevices } from '../../cluster/values/values.ts'
 import { CLUSTER } from '../../engine/model.ts'
@@ -42,26 +42,34 @@ type Values = z.output<typeof values>
 const runsWithoutKubeProxy = (facts: Facts): boolean =>
   Object.values(facts.nodes).some(({ k3s }) => k3s.flags['disable-kube-proxy']?.value === 'true')
 
-function changed(before: string, { inventory, facts }: PlanningContext, wanted: Values): string {
-  const range = {
+function withServices(before: string, { inventory, facts }: PlanningContext): string {
+  const now = parseYaml(before) ?? {}
+  const { socketLB, nodePort, ...rest } = servicesByCilium(facts)
+  const after = edited(before, {
+    ...rest,
+    // It stays as it is if Cilium replaces kube-proxy already, or it is set.
+    ...(!servesServices(now) && { socketLB: { ...socketLB, ...now.socketLB } }),
+    ...(nodePort && { nodePort: { ...now.nodePort, ...nodePort } }),
+    ...lackingValues(facts, inventory.cilium.version),
+  })
+  return kubeProxyRuns(facts) ? rewritten(after, withServingDevices(inventory, facts, parseYaml(after))) : after
+}
+
+function changed(before: string, { inventory, facts }: PlanningContext, wanted: Routing): string {
+  const after = withRouting(before, {
+    mode: wanted === 'native' ? wanted : 'tunnel',
     podCidr: ciliumPodRange(facts, inventory.cilium.move),
     podCidr6: ipv6PodRange(facts),
     isKept: inventory.cilium.move.kind === 'in-place',
     tunnelPort: inventory.cilium.tunnelPort,
-  }
-  if (wanted === 'services') {
-    const after = edited(withServices(before, servicesByCilium(facts)), lackingValues(facts, inventory.cilium.version))
-    return kubeProxyRuns(facts) ? rewritten(after, withServingDevices(inventory, facts, parseYaml(after))) : after
-  }
-  if (wanted === 'repaired')
-    return withRouting(before, {
-      mode: 'tunnel',
-      ...range,
-      isVxlan: true,
-      // Beside kube-proxy, the owner's value stays: host ports, L2 announcements and bpf.masquerade may depend on it.
-      ...(runsWithoutKubeProxy(facts) && { kubeProxyReplacement: true }),
-    })
-  return withRouting(before, { mode: wanted, ...range })
+  })
+  if (wanted !== 'repaired') return after
+  const now = parseYaml(after) ?? {}
+  return edited(after, {
+    ...(now.tunnelProtocol && { tunnelProtocol: 'vxlan' }),
+    // Beside kube-proxy, the owner's value stays: host ports, L2 announcements and bpf.masquerade may depend on it.
+    ...(runsWithoutKubeProxy(facts) && !servesServices(now) && { kubeProxyReplacement: true }),
+  })
 }
 
 /** With the version that is installed. */
@@ -73,7 +81,7 @@ export const releaseOf = ({ inventory: { cilium }, facts }: PlanningContext): Re
 
 export function releaseChange(context: PlanningContext, wanted: Values): { before: string; after: string } {
   const before = context.facts.kube.cilium.chart?.values ?? ''
-  const after = changed(before, context, wanted)
+  const after = wanted === 'services' ? withServices(before, context) : changed(before, context, wanted)
   // A run that was given up has left its mark.
   return { before, after: markOf(after) === undefined ? after : markedFor(after, undefined) }
 }

@@ -33,13 +33,6 @@ function read(values: string): Values {
   }
 }
 
-/** Values of Cilium's chart for Services without kube-proxy. */
-export interface ServiceValues {
-  kubeProxyReplacement: true
-  socketLB: { hostNamespaceOnly: true }
-  nodePort?: { range: string }
-}
-
 export interface RoutingWanted {
   mode: RoutingMode
   /** Cilium's pod range. With native routing, packets to it keep their source address. */
@@ -49,22 +42,15 @@ export interface RoutingWanted {
   isKept?: boolean
   /** For a release that gets a tunnel, and names no port. */
   tunnelPort?: number
-  /** Otherwise the tunnel keeps the protocol that the release names. */
-  isVxlan?: boolean
-  /** Absent: stays as it is in the release. */
-  kubeProxyReplacement?: boolean
 }
 
 /**
  * The values with another routing mode, and everything else as it is. For a tunnel, autoDirectNodeRoutes must go too: an
  * agent with both exits.
  */
-export function withRouting(
-  values: string,
-  { mode, podCidr, podCidr6, isKept, tunnelPort, isVxlan, kubeProxyReplacement }: RoutingWanted,
-): string {
+export function withRouting(values: string, { mode, podCidr, podCidr6, isKept, tunnelPort }: RoutingWanted): string {
   const now = read(values)
-  const isOther = kubeProxyReplacement !== undefined && kubeProxyReplacement !== servesServices(now)
+
   // Values that leave the tunnel to the chart's default go back to that.
   const isDefault = mode === 'tunnel' && !now.tunnelProtocol
   const lacksPort = mode === 'tunnel' && now.routingMode === 'native' && !now.tunnelPort
@@ -75,22 +61,7 @@ export function withRouting(
     autoDirectNodeRoutes: mode === 'native' ? true : undefined,
     ipv4NativeRoutingCIDR: mode === 'native' ? nativeRange : isKept || own !== podCidr ? own : undefined,
     ...(mode === 'native' && podCidr6 && { ipv6NativeRoutingCIDR: podCidr6 }),
-    ...(mode === 'tunnel' && !isDefault && isVxlan && { tunnelProtocol: 'vxlan' }),
     ...(lacksPort && { tunnelPort }),
-    ...(isOther && { kubeProxyReplacement }),
-  })
-}
-
-/**
- * The values with which Cilium replaces kube-proxy, and everything else as it is.
- * @param services as servicesByCilium has them. socketLB stays as it is if Cilium replaces kube-proxy already, or it is set.
- */
-export function withServices(values: string, { socketLB, nodePort, ...rest }: ServiceValues): string {
-  const now = read(values)
-  return edited(values, {
-    ...rest,
-    ...(!servesServices(now) && { socketLB: { ...socketLB, ...now.socketLB } }),
-    ...(nodePort !== undefined && { nodePort: { ...now.nodePort, ...nodePort } }),
   })
 }
 

@@ -16,7 +16,6 @@ import { likeFlannel, nativeRanges } from './like-flannel.ts'
 import { withPartsFitted } from './of-parts.ts'
 import { type Values, withValue } from './paths.ts'
 import { withPortmapLink } from './portmap-link.ts'
-import type { ServiceValues } from './routing-values.ts'
 import { safeguards } from './safeguards.ts'
 import { valueAt } from './value-checks.ts'
 
@@ -109,7 +108,7 @@ export function nodeRangeBits({ kube }: Pick<Facts, 'kube'>): number {
  * With these, Cilium replaces kube-proxy. Its agents go on translating the addresses of Services in the packets of pods, as they do
  * beside kube-proxy, so that open connections of pods survive the change.
  */
-export function servicesByCilium(facts: Facts): ServiceValues {
+export function servicesByCilium(facts: Facts) {
   const range = nodePortsOf(facts)
   return {
     kubeProxyReplacement: true,

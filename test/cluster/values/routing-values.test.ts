@@ -46,15 +46,6 @@ test('a release that gets a tunnel gets its port', () => {
   expect(parse(after)).toEqual({ tunnelPort: 8473 })
 })
 
-test('writes kubeProxyReplacement only if it changes', () => {
-  const wanted = (kubeProxyReplacement: boolean) => ({ mode: 'tunnel' as const, podCidr, kubeProxyReplacement })
-  const of = (values: string) => (parse(values) as { kubeProxyReplacement?: unknown }).kubeProxyReplacement
-  expect(of(withRouting('', wanted(false)))).toBeUndefined()
-  expect(of(withRouting('kubeProxyReplacement: "true"', wanted(true)))).toBe('true')
-  expect(of(withRouting('kubeProxyReplacement: "true"', wanted(false)))).toBe(false)
-  expect(of(withRouting('', wanted(true)))).toBe(true)
-})
-
 test('withoutRollout keeps the rest of the update strategy', () => {
   expect(parse(withoutRollout(someValues('native'))).updateStrategy).toEqual({
     type: 'OnDelete',
