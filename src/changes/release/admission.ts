@@ -73,13 +73,7 @@ export const nodeLabelsAbsent: Operation<Facts, World, Labels, { labels: Labels 
     const labels = Object.fromEntries(Object.entries(unwanted).filter(([key, value]) => present[key] === value))
     return Object.keys(labels).length === 0 ? null : { labels }
   },
-  predict(facts, target, { labels }) {
-    const left = Object.entries(labelsOf(facts, target)).filter(([key]) => labels[key] === undefined)
-    const nodes = facts.kube.nodes.map((one) =>
-      one.name === target ? { ...one, labels: Object.fromEntries(left) } : one,
-    )
-    return { ...facts, kube: { ...facts.kube, nodes } }
-  },
+  predict: (facts, target, { labels }) => withLabels(facts, target, labelRemoval(labels)),
   fingerprint: ({ labels }) => ({ ...labels }),
   render: ({ labels }) => ({ summary: `remove the node's labels ${Object.keys(labels).join(', ')}` }),
   async apply(world, target, { labels }, task) {

@@ -33,14 +33,6 @@ export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
   return [sameInstaller.blocks(detail, `set cilium.install to ${installedBy}`), runs]
 }
 
-/** Whether K3s' Job would install the move's chart, with the move's values. */
-function helmJobFitsMove(facts: Facts, cilium: CiliumSettings): Finding[] {
-  if (cilium.install === 'helm') return []
-  // To delete the object mends its policy too.
-  const ofConfig = [...noChartConfig(facts), ...failureKeepsCilium(facts, 'blocks')].slice(0, 1)
-  return [...ofConfig, ...repositoryReached(facts, cilium), ...jobImageKnown(facts, cilium)]
-}
-
 const noForeign = about('cilium-foreign', 'no other Cilium is installed')
 
 export function noOtherCilium(facts: Facts): Finding[] {
@@ -251,7 +243,10 @@ export const installerWorks: Rule = {
   onlyAtStart: true,
   find: (now, { inventory: { cilium } }) => [
     ...installerReady(now, cilium.install),
-    ...helmJobFitsMove(now, cilium),
+    // To delete the object mends its policy too.
+    ...(cilium.install === 'helm' ? [] : [...noChartConfig(now), ...failureKeepsCilium(now, 'blocks')].slice(0, 1)),
+    ...repositoryReached(now, cilium),
+    ...jobImageKnown(now, cilium),
     ...imagesUsable(now, cilium),
     agentsAdmitted(now),
   ],

@@ -3,6 +3,7 @@ import { z } from 'zod'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { proxiedPolicies, proxyLosses, proxyLostNames } from '../policies/proxy-users.ts'
+import { hasEnvoyPods } from '../values/datapath.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 import type { Problem } from './agent-rules.ts'
@@ -34,12 +35,7 @@ const [controlPlane, master] = ['node-role.kubernetes.io/control-plane', 'node-r
 const everything = [{ operator: 'Exists' }]
 const workloads: readonly Workload[] = [
   { prefix: '', pod: 'agent', isUsed: () => true, onEveryNode: true, tolerates: everything },
-  {
-    prefix: 'envoy.',
-    pod: 'Envoy',
-    isUsed: (values) => ['envoy.enabled', 'l7Proxy'].every((path) => String(valueAt(values, path)) !== 'false'),
-    tolerates: everything,
-  },
+  { prefix: 'envoy.', pod: 'Envoy', isUsed: hasEnvoyPods, tolerates: everything },
   {
     prefix: 'operator.',
     pod: 'operator',

@@ -10,15 +10,8 @@ export type RoutingMode = 'native' | 'tunnel'
  * What is wrong with Cilium, in a phrase that a person reads while waiting; null: nothing.
  */
 
-interface AgentValues {
-  podAnnotations?: Record<string, unknown>
-  nodeSelector?: unknown
-}
-
-const agentValues = (values: string): AgentValues => (parseYaml(values) as AgentValues | null) ?? {}
-
 /** The stage of the migration that values belong to. Agents with another annotation still run with older values. */
-export const stageOf = (values: string): unknown => agentValues(values).podAnnotations?.[stageAnnotation]
+export const stageOf = (values: string): unknown => parseYaml(values)?.podAnnotations?.[stageAnnotation]
 
 /** Whether a run of migrate wrote the values of the installed Cilium. */
 export const isInstalledByRun = ({ kube: { cilium } }: Facts): boolean =>
@@ -26,15 +19,14 @@ export const isInstalledByRun = ({ kube: { cilium } }: Facts): boolean =>
 
 /** Nodes on which agents with these values run: all, or only those that are admitted. */
 export function nodesOfAgents(facts: Facts, values: string): string[] {
-  const isRestricted = hasLabels(agentValues(values).nodeSelector, admittedLabel)
+  const isRestricted = hasLabels(parseYaml(values)?.nodeSelector, admittedLabel)
   return isRestricted ? admittedNodes(facts) : Object.keys(facts.nodes)
 }
 
 export const admittedNodes = (facts: Facts): string[] =>
   Object.keys(facts.nodes).filter((name) => hasLabels(labelsOf(facts, name), admittedLabel))
 
-const apiProblem = ({ kube: { reachable, error } }: Facts): string | null =>
-  reachable ? null : `the API does not answer: ${error ?? 'no reason given'}`
+const noApi = ({ kube }: Facts): string => `the API does not answer: ${kube.error ?? 'no reason given'}`
 
 /** Names a crash, because waiting will not end it. */
 function waitingNote(agents: Facts['kube']['cilium']['agents']): string {
@@ -53,8 +45,7 @@ function helmNote({ pods }: Facts['kube']): string {
 /** Whether Cilium runs with these values on every node that they allow. */
 export function ciliumProblem(facts: Facts, values: string): string | null {
   const { cilium } = facts.kube
-  const noApi = apiProblem(facts)
-  if (noApi !== null) return noApi
+  if (!facts.kube.reachable) return noApi(facts)
   if (!cilium.daemonSet || !cilium.chart) return `Cilium is not installed yet${helmNote(facts.kube)}`
   // The API keeps the agent's pod of a node that is gone.
   const agents = cilium.agents.filter((agent) => facts.nodes[agent.node] !== undefined)
@@ -77,8 +68,7 @@ export function ciliumProblem(facts: Facts, values: string): string | null {
 
 /** Whether Cilium runs with these values on one node, whatever the others do. */
 export function agentProblem(facts: Facts, name: string, values: string): string | null {
-  const noApi = apiProblem(facts)
-  if (noApi !== null) return noApi
+  if (!facts.kube.reachable) return noApi(facts)
   const stage = stageOf(values)
   const agent = facts.kube.cilium.agents.find(
     ({ node, annotations }) => node === name && annotations[stageAnnotation] === stage,
@@ -94,8 +84,7 @@ const hasPodRange = (facts: Facts, name: string): boolean =>
 /** Whether every node has a ready agent that was made from the DaemonSet's present template. */
 export function agentsProblem(facts: Facts): string | null {
   const { daemonSet, agents } = facts.kube.cilium
-  const noApi = apiProblem(facts)
-  if (noApi !== null) return noApi
+  if (!facts.kube.reachable) return noApi(facts)
   if (!daemonSet) return "Cilium's DaemonSet does not exist"
   const { desired, ready, updated, generation, observed } = daemonSet
   if (observed < generation) return 'the DaemonSet has not started the agents yet'

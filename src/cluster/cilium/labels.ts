@@ -26,11 +26,11 @@ export const hasLabels = (labels: unknown, wanted: Labels): boolean =>
 export const labelRemoval = (labels: Labels): Readonly<Record<string, null>> =>
   Object.fromEntries(Object.keys(labels).map((key) => [key, null]))
 
-/** The facts with these labels set on a node. */
-export function withLabels(facts: Facts, target: string, labels: Labels): Facts {
-  const nodes = facts.kube.nodes.map((one) =>
-    one.name === target ? { ...one, labels: { ...one.labels, ...labels } } : one,
-  )
+/** The facts after a merge patch of a node's labels. */
+export function withLabels(facts: Facts, target: string, patch: Readonly<Record<string, string | null>>): Facts {
+  const all = Object.entries({ ...labelsOf(facts, target), ...patch })
+  const labels = Object.fromEntries(all.filter((label): label is [string, string] => label[1] !== null))
+  const nodes = facts.kube.nodes.map((one) => (one.name === target ? { ...one, labels } : one))
   return { ...facts, kube: { ...facts.kube, nodes } }
 }
 

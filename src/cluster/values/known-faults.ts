@@ -47,8 +47,9 @@ export function takeReleaseWithout(isFaulty: Trait, facts: Facts, { version, cha
 /** The known faults of the release that the move installs, as far as they matter here. */
 export function knownFaults(facts: Facts, cilium: CiliumSettings): Finding[] {
   const { version } = cilium
-  const values = { ...protectingValues(facts, cilium), ...ownValuesOfMove(cilium) }
-  const release = { version, values, replacesKubeProxy: cilium.kubeProxyReplacement || !kubeProxyRuns(facts) }
+  const kubeProxyReplacement = cilium.kubeProxyReplacement || !kubeProxyRuns(facts)
+  const values = { ...protectingValues(facts, cilium), ...ownValuesOfMove(cilium), kubeProxyReplacement }
+  const release = { version, values }
   const avoid = (fault: Trait) => takeReleaseWithout(fault, facts, cilium)
   const widened = widensIpBlocks(version) ? widenedPolicies(facts, release) : []
   const onLinux72 = Object.values(facts.nodes).flatMap(({ name, host }) =>

@@ -12,6 +12,8 @@ import { dropsAtOwnNode, dropsOtherPorts, servesBalancersBesideKubeProxy } from 
 import { chartVersionOf } from '../cilium/standing.ts'
 import { flannelRuns } from '../flannel/flags.ts'
 import { serviceLbRuns } from '../k3s/service-flags.ts'
+import { servesServices } from './datapath.ts'
+import type { Values } from './paths.ts'
 import { valueAt } from './value-checks.ts'
 
 // Measured with 1.19.4, and with a build from before 1.20.0.
@@ -19,8 +21,7 @@ import { valueAt } from './value-checks.ts'
 /** A release of Cilium, as it runs or will run. */
 export interface Release {
   version: string
-  values: unknown
-  replacesKubeProxy: boolean
+  values: Values
 }
 
 export const noKnownBug = about('cilium-known-faults', 'no known bug of this Cilium release affects the cluster')
@@ -80,7 +81,8 @@ const theFault = (version: string): string =>
   `Cilium ${version} drops packets to a load balancer's address on every port that no Service uses, and ServiceLB uses the addresses of the nodes (cilium#44430)`
 
 /** What the fault does to a cluster with these Services at its nodes, and whether that is so now. */
-function harm(facts: Facts, { version, replacesKubeProxy }: Release, services: string): [isNow: boolean, what: string] {
+function harm(facts: Facts, { version, values }: Release, services: string): [isNow: boolean, what: string] {
+  const replacesKubeProxy = servesServices(values)
   if (dropsAtOwnNode(version))
     return replacesKubeProxy
       ? [true, `Without kube-proxy, ${services} can cut off the nodes themselves, including SSH`]
@@ -115,21 +117,17 @@ export const nodesSpared = (facts: Facts, release: Release): Finding[] =>
   judged(facts, release, 'write defaultLBServiceIPAM: none in your values, or switch ServiceLB off')
 
 /** With the values that a run ends with. */
-export function nodesSparedAtEnd(facts: Facts, cilium: CiliumSettings, values: unknown): Finding[] {
+export function nodesSparedAtEnd(facts: Facts, cilium: CiliumSettings, values: Values): Finding[] {
   // The run switches ServiceLB off.
   if (cilium.loadBalancerPool !== undefined) return []
   const version = chartVersionOf(facts) ?? cilium.version
-  return nodesSpared(facts, { version, values, replacesKubeProxy: replacesKubeProxyBy(values) }).filter(isBlocking)
+  return nodesSpared(facts, { version, values }).filter(isBlocking)
 }
-
-const replacesKubeProxyBy = (values: unknown): boolean => String(valueAt(values, 'kubeProxyReplacement')) === 'true'
 
 /** @param version counts if the release names none, as a HelmChart object with a packed chart */
 function installedRelease({ kube }: Pick<Facts, 'kube'>, version: string): Release | null {
   const { chart } = kube.cilium
-  if (chart === null) return null
-  const values: unknown = parseYaml(chart.values)
-  return { version: chart.version ?? version, values, replacesKubeProxy: replacesKubeProxyBy(values) }
+  return chart && { version: chart.version ?? version, values: parseYaml(chart.values) ?? {} }
 }
 
 /** A run of an earlier release has installed Cilium without the value, or somebody has taken it out. */

@@ -1,10 +1,9 @@
 /** Chart values by their dotted paths, such as `bpf.masquerade`. Nothing here changes its arguments. */
 import { isDeepStrictEqual } from 'node:util'
+import { isMembers } from '../../base/files/yaml-value.ts'
 import { valueAt } from './value-checks.ts'
 
 export type Values = { [key: string]: unknown }
-
-const isTree = (value: unknown): value is Values => typeof value === 'object' && value !== null && !Array.isArray(value)
 
 /** The chart also takes the text "true". */
 export const isOn = (values: Values, path: string): boolean => String(valueAt(values, path)) === 'true'
@@ -13,7 +12,8 @@ export const isOn = (values: Values, path: string): boolean => String(valueAt(va
 export function withValue(values: Values, path: string, value: unknown): Values {
   if (isDeepStrictEqual(valueAt(values, path), value)) return values
   const [key = '', ...below] = path.split('.')
-  const inner = below.length === 0 ? value : withValue(isTree(values[key]) ? values[key] : {}, below.join('.'), value)
+  const inner =
+    below.length === 0 ? value : withValue(isMembers(values[key]) ? values[key] : {}, below.join('.'), value)
   const isGone = inner === undefined || (below.length > 0 && isDeepStrictEqual(inner, {}))
   return isGone
     ? Object.fromEntries(Object.entries(values).filter(([name]) => name !== key))
@@ -33,8 +33,8 @@ export function taken(values: Values, source: Values, paths: readonly string[]):
   const result = new Map(Object.entries(values))
   for (const [key, below] of byTopKey(paths)) {
     const [had, given] = [valueAt(values, key), valueAt(source, key)]
-    const tree = isTree(had) ? had : {}
-    const inner = below === null ? given : taken(tree, isTree(given) ? given : {}, below)
+    const tree = isMembers(had) ? had : {}
+    const inner = below === null ? given : taken(tree, isMembers(given) ? given : {}, below)
     if (below !== null && isDeepStrictEqual(inner, tree)) continue
     if (inner === undefined || (below !== null && isDeepStrictEqual(inner, {}))) result.delete(key)
     else result.set(key, inner)
@@ -47,7 +47,7 @@ export function differences(a: Values, b: Values): string[] {
   return [...new Set([...Object.keys(a), ...Object.keys(b)])].sort().flatMap((key) => {
     if (isDeepStrictEqual(a[key], b[key])) return []
     const [left, right] = [a[key] ?? {}, b[key] ?? {}]
-    if (!isTree(left) || !isTree(right) || Object.keys({ ...left, ...right }).some((one) => one.includes('.')))
+    if (!isMembers(left) || !isMembers(right) || Object.keys({ ...left, ...right }).some((one) => one.includes('.')))
       return [key]
     const below = differences(left, right)
     return below.length === 0 ? [key] : below.map((path) => `${key}.${path}`)

@@ -4,7 +4,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { about, harmTo } from '../../model/steps/finding.ts'
 import { alwaysKeepsSessions, prefersSameNode } from '../cilium/release-table.ts'
 import { chartVersionOf, isMigrated } from '../cilium/standing.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
@@ -25,28 +25,20 @@ const check = about('distribution-kept', 'Services keep their trafficDistributio
 /** @param clients who would lose the preference */
 function unknownToRelease({ kube }: Facts, version: string, clients: string): Finding[] {
   const ignored = kube.services.filter(({ distribution }) => distribution?.startsWith('PreferSame')).map(namespacedName)
-  if (ignored.length === 0 || prefersSameNode(version)) return []
-  return [
-    check.harms(
-      namesOf('distribution-ends', ignored),
-      `Cilium ${version} ignores PreferSameZone and PreferSameNode, so ${clients} would call any pod of these Services: ${firstFew(ignored)}`,
-      'choose Cilium 1.20 or later. Or write PreferClose instead of PreferSameZone, which means the same',
-    ),
-  ]
+  if (prefersSameNode(version)) return []
+  const what = `Cilium ${version} ignores PreferSameZone and PreferSameNode, so ${clients} would call any pod of these Services`
+  const fix = 'choose Cilium 1.20 or later. Or write PreferClose instead of PreferSameZone, which means the same'
+  return harmTo(check, 'distribution-ends', ignored, what, fix)
 }
 
 const affinityKept = about('affinity-kept', 'Services keep their sessionAffinity')
 
 function affinityEnds({ kube }: Facts, { cilium }: Inventory): Finding[] {
   const sticky = kube.services.filter((one) => one.sticky).map(namespacedName)
-  if (sticky.length === 0 || alwaysKeepsSessions(cilium.version) || isOn(cilium.values, 'sessionAffinity')) return []
-  return [
-    affinityKept.harms(
-      namesOf('affinity-ends', sticky),
-      `beside kube-proxy, Cilium ${cilium.version} ignores the sessionAffinity of these Services for pods: ${firstFew(sticky)}`,
-      'set sessionAffinity: true under cilium.values in the inventory',
-    ),
-  ]
+  if (alwaysKeepsSessions(cilium.version) || isOn(cilium.values, 'sessionAffinity')) return []
+  const what = `beside kube-proxy, Cilium ${cilium.version} ignores the sessionAffinity of these Services for pods`
+  const fix = 'set sessionAffinity: true under cilium.values in the inventory'
+  return harmTo(affinityKept, 'affinity-ends', sticky, what, fix)
 }
 
 /** Beside Cilium, kube-proxy still follows the hints for nodes and for clients outside. */
@@ -57,13 +49,8 @@ export function distributionOutlivesKubeProxy(facts: Facts, { cilium }: Inventor
   if (isOn(values, serviceTopology))
     return isMigrated(facts) ? unknownToRelease(facts, chartVersionOf(facts) ?? cilium.version, clients) : []
   const hinted = facts.kube.services.filter(({ distribution }) => distribution !== undefined).map(namespacedName)
-  return [
-    check.harms(
-      namesOf('distribution-ends', hinted),
-      `kube-proxy follows trafficDistribution and topology hints, and Cilium with these values does not. Without kube-proxy, ${clients} would call any pod of these Services: ${firstFew(hinted)}`,
-      `write ${serviceTopology}: true in Cilium's values`,
-    ),
-  ]
+  const what = `kube-proxy follows trafficDistribution and topology hints, and Cilium with these values does not. Without kube-proxy, ${clients} would call any pod of these Services`
+  return harmTo(check, 'distribution-ends', hinted, what, `write ${serviceTopology}: true in Cilium's values`)
 }
 
 export const servicesChooseAlike: Rule = {

@@ -8,7 +8,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
-import { about, firstFew, namesOf, onEachNode, readAgain } from '../../model/steps/finding.ts'
+import { about, firstFew, harmTo, namesOf, onEachNode, readAgain } from '../../model/steps/finding.ts'
 import { minutes } from '../../model/steps/step.ts'
 import { hasBandwidthLimit, networkedPods } from '../in-place/network-needs.ts'
 import { isMoved, runAtEnd, runAtStart } from './as-run.ts'
@@ -97,14 +97,8 @@ const limitsCheck = about('bandwidth-limits', 'the bandwidth limits of pods stay
 function limitsEnd(context: PlanningContext, facts: Facts): Finding[] {
   const wasOn = isMoved(context.facts) && isOn(runAtStart(context), enabled)
   const limited = wasOn ? [...new Set(networkedPods(facts).filter(hasBandwidthLimit).map(flowNameOf))] : []
-  if (limited.length === 0) return []
-  return [
-    limitsCheck.harms(
-      namesOf('bandwidth-limit', limited),
-      `without Cilium's bandwidth manager, nothing enforces the bandwidth limits of ${firstFew(limited)}`,
-      `write ${enabled}: true`,
-    ),
-  ]
+  const what = "without Cilium's bandwidth manager, nothing enforces the bandwidth limits of these workloads"
+  return harmTo(limitsCheck, 'bandwidth-limit', limited, what, `write ${enabled}: true`)
 }
 
 /** It has a restart of its own, because an agent replaces the queue of each interface. */

@@ -30,12 +30,8 @@ export function configEditsKept({ kube }: Facts, rendering?: Rendering, counts =
   ]
 }
 
-/** A change of the routing by hand sets these too. */
-const ofRouting = ['tunnel', 'tunnel-protocol', 'tunnel-port', 'ipv6-native-routing-cidr']
-
-/** For cilium-revert-to-vxlan, which is there to undo edits of the routing. */
-export const otherConfigEditsKept = (facts: Facts): Finding[] =>
-  configEditsKept(facts, undefined, (key) => !ofRouting.includes(key))
+/** A change of the routing by hand sets these too, and cilium-revert-to-vxlan is there to undo that. */
+export const ofRouting = ['tunnel', 'tunnel-protocol', 'tunnel-port', 'ipv6-native-routing-cidr']
 
 /** The plan has judged the others. */
 export function newConfigEditsKept({ kube: planned }: Facts, now: Facts): Finding[] {

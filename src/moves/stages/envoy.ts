@@ -4,9 +4,9 @@ import { isEnvoy } from '../../changes/release/start-watch.ts'
 import { proxyRemoved } from '../../cluster/chart/node-rules.ts'
 import { podGettingReady } from '../../cluster/pods/starting.ts'
 import { proxiedPolicies, proxyLostNames, redirectsByNetfilter } from '../../cluster/policies/proxy-users.ts'
+import { hasEnvoyPods, hasProxy } from '../../cluster/values/datapath.ts'
 import { valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
-import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding, Outage } from '../../engine/model.ts'
 import { awaiting } from '../../engine/patience.ts'
@@ -24,11 +24,6 @@ import { type StageDefinition, stage } from './stage.ts'
 
 /** Not `ingressController`: it creates a LoadBalancer Service, and can take the Ingresses of another controller. */
 const paths = ['envoy', 'envoyConfig', 'l7Proxy', 'gatewayAPI']
-
-export const hasEnvoyPods = (values: Values): boolean =>
-  ['envoy.enabled', 'l7Proxy'].every((path) => String(inForce(values, path)) !== 'false')
-
-const hasProxy = (values: Values): boolean => String(inForce(values, 'l7Proxy')) !== 'false'
 
 /** Seen once, and the cause is not known. */
 const podConnectionsMayEnd: Outage = {

@@ -1,9 +1,9 @@
 /** The values that the release has while a stage, or its undo, goes from node to node. Pure. */
 import { parseYaml, rewritten } from '../../base/yaml-text.ts'
+import { hasEnvoyPods } from '../../cluster/values/datapath.ts'
 import { isOn, type Values, withValue } from '../../cluster/values/paths.ts'
 import { heldBack } from '../../cluster/values/routing-values.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
-import { hasEnvoyPods } from './envoy.ts'
 
 const slicesKey = 'enable-cilium-endpoint-slice'
 

@@ -19,7 +19,7 @@ import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
 import type { Preset } from '../../model/steps/step.ts'
 import { checkedValues } from './as-run.ts'
-import { configEditsKept, droppedCheck, otherConfigEditsKept } from './config-edits.ts'
+import { configEditsKept, droppedCheck, ofRouting } from './config-edits.ts'
 
 /** Features that are off by default, and what the cluster loses without each. */
 const features: Readonly<Record<string, string>> = {
@@ -121,11 +121,8 @@ export const installedValuesStay: Rule = {
   onlyAtStart: true,
   find(now, run) {
     const { preset, effects } = run
-    if (preset)
-      return [
-        ...(effects.has('repairs-routing') ? otherConfigEditsKept : configEditsKept)(now),
-        ...ownRangeKept(preset),
-      ]
+    const counts = (key: string) => !effects.has('repairs-routing') || !ofRouting.includes(key)
+    if (preset) return [...configEditsKept(now, undefined, counts), ...ownRangeKept(preset)]
     if (!effects.has('applies-your-values') || hasMove(run)) return configEditsKept(now)
     const { rendering } = checkedValues(run, valuesAtEnd(run))
     return [...versionKept(run), ...ownersValuesKept(run), ...configEditsKept(now, rendering)]
