@@ -27,10 +27,10 @@ interface Job {
 }
 
 /** Asks the operator, reads the facts again, and makes the change on every target of the step. */
-export async function runChangeStep<Facts, World>(
-  session: Session<Facts, World>,
+export async function runChangeStep(
+  session: Session,
   planned: PlannedStep,
-  step: ChangeStep<Facts, World>,
+  step: ChangeStep,
 ): Promise<'done' | 'rollback'> {
   const { context, journal } = session
   const open = targetsOf(planned).filter((target) => taskOf(session, step.id, target)?.status !== 'done')
@@ -61,9 +61,9 @@ const freshMs = 30_000
 const checkLimitMs = 5 * 60_000
 
 /** The run may have rested for days since its last gate, and a resume does not repeat that. */
-async function checkFirst<Facts, World>(
-  session: Session<Facts, World>,
-  { id, title, pointOfNoReturn, checksFirst }: ChangeStep<Facts, World>,
+async function checkFirst(
+  session: Session,
+  { id, title, pointOfNoReturn, checksFirst }: ChangeStep,
   [target]: readonly Target[],
 ): Promise<void> {
   const { lastCheck, clock } = session.context
@@ -80,7 +80,7 @@ async function checkFirst<Facts, World>(
   session.checkedMs = clock.nowMs()
 }
 
-async function ask<Facts, World>(session: Session<Facts, World>, planned: PlannedStep): Promise<StepAnswer> {
+async function ask(session: Session, planned: PlannedStep): Promise<StepAnswer> {
   const { context } = session
   const taskOn = (target: Target) => taskOf(session, planned.stepId, target)
   const canSkip = planned.skippable !== undefined && !targetsOf(planned).map(taskOn).some(hasBegun)
@@ -94,10 +94,10 @@ async function ask<Facts, World>(session: Session<Facts, World>, planned: Planne
 }
 
 /** Compares every target of a wave with the plan before it changes the first one. When a task fails, the others still finish. */
-async function runWaves<Facts, World>(
-  session: Session<Facts, World>,
+async function runWaves(
+  session: Session,
   planned: PlannedStep,
-  step: ChangeStep<Facts, World>,
+  step: ChangeStep,
   open: readonly Target[],
 ): Promise<void> {
   // Its order and its waves are for the rollback. Now no task changes what the next one reads.
@@ -126,9 +126,9 @@ async function runWaves<Facts, World>(
   }
 }
 
-async function checkEffects<Facts, World>(
-  session: Session<Facts, World>,
-  { id: stepId, title, effects, operation }: ChangeStep<Facts, World>,
+async function checkEffects(
+  session: Session,
+  { id: stepId, title, effects, operation }: ChangeStep,
   targets: readonly Target[],
 ): Promise<void> {
   const { checkStep } = session.context
@@ -142,11 +142,7 @@ async function checkEffects<Facts, World>(
 const isTrouble = (end: { target: Target; trouble: Trouble | null }): end is TaskTrouble => end.trouble !== null
 
 /** Locks the targets and reads their facts again. */
-async function readFacts<Facts, World>(
-  session: Session<Facts, World>,
-  step: ChangeStep<Facts, World>,
-  targets: readonly Target[],
-): Promise<void> {
+async function readFacts(session: Session, step: ChangeStep, targets: readonly Target[]): Promise<void> {
   const { reads } = step.operation
   const { reader } = session.context
   await lockTargets(session, targets)
@@ -169,12 +165,7 @@ async function readFacts<Facts, World>(
  * Finds the change that the target needs now, and compares it with the plan. null: no change needed. What this run
  * itself left half done is not drift: the rest is a new change with its own intent, and a rollback undoes both.
  */
-async function findJob<Facts, World>(
-  session: Session<Facts, World>,
-  planned: PlannedStep,
-  step: ChangeStep<Facts, World>,
-  target: Target,
-): Promise<Job | null> {
+async function findJob(session: Session, planned: PlannedStep, step: ChangeStep, target: Target): Promise<Job | null> {
   const { context, journal } = session
   const task = taskOf(session, step.id, target)
   const plannedTask = planned.tasks.find((candidate) => candidate.target === target)
@@ -210,9 +201,9 @@ async function findJob<Facts, World>(
  * An earlier release may have put the same change in other words. That is no drift: so the change is also compared with the one
  * that this release finds in the plan's facts.
  */
-function driftOf<Facts, World>(
-  { context, steps, state }: Session<Facts, World>,
-  { operation }: ChangeStep<Facts, World>,
+function driftOf(
+  { context, steps, state }: Session,
+  { operation }: ChangeStep,
   target: Target,
   planned: PlannedTask | undefined,
   now: Json,
@@ -233,22 +224,17 @@ function shorten(moved: readonly Difference[]): string {
   return [...shown, ...(moved.length > 3 ? [`and ${moved.length - 3} more`] : [])].join('; ')
 }
 
-async function recordFoundDone<Facts, World>(
-  session: Session<Facts, World>,
-  step: ChangeStep<Facts, World>,
-  target: Target,
-  intent?: number,
-): Promise<void> {
+async function recordFoundDone(session: Session, step: ChangeStep, target: Target, intent?: number): Promise<void> {
   const about = { stepId: step.id, target, ...(intent === undefined ? {} : { intent }) }
   await session.journal.append({ kind: 'found-done', ...about })
   session.context.emit({ kind: 'task-found-done', stepId: step.id, target })
 }
 
 /** A task that was in doubt or failed needs no further change. It counts as done only after it was verified. */
-async function verifyFoundDone<Facts, World>(
-  session: Session<Facts, World>,
+async function verifyFoundDone(
+  session: Session,
   planned: PlannedStep,
-  step: ChangeStep<Facts, World>,
+  step: ChangeStep,
   task: TaskState,
 ): Promise<void> {
   const last = notUndone(task).at(-1)
@@ -266,11 +252,7 @@ async function verifyFoundDone<Facts, World>(
 /** A new look at the cluster would take about as long. The first one was just before the task. */
 const justNowMs = 2_000
 
-function withRules<Facts, World>(
-  { context, state }: Session<Facts, World>,
-  next: NextChange,
-  task: TaskContext,
-): TaskContext {
+function withRules({ context, state }: Session, next: NextChange, task: TaskContext): TaskContext {
   let checkedMs = context.clock.nowMs()
   async function checkRules(): Promise<void> {
     if (context.clock.nowMs() - checkedMs <= justNowMs) return
@@ -281,9 +263,9 @@ function withRules<Facts, World>(
 }
 
 /** Intent, apply, verify, done. Returns what went wrong, after it was written to the journal. */
-export async function makeChange<Facts, World>(
-  session: Session<Facts, World>,
-  step: ChangeStep<Facts, World>,
+export async function makeChange(
+  session: Session,
+  step: ChangeStep,
   job: Job,
   wave: RunningWave,
 ): Promise<Trouble | null> {
@@ -313,9 +295,9 @@ export async function makeChange<Facts, World>(
   return null
 }
 
-async function verify<Facts, World>(
-  { context }: Session<Facts, World>,
-  step: ChangeStep<Facts, World>,
+async function verify(
+  { context }: Session,
+  step: ChangeStep,
   { target, change }: Job,
   task: TaskContext,
 ): Promise<void> {
@@ -324,8 +306,8 @@ async function verify<Facts, World>(
   faultPoint('task.afterVerify', step.id)
 }
 
-async function recordTrouble<Facts, World>(
-  { context, journal }: Session<Facts, World>,
+async function recordTrouble(
+  { context, journal }: Session,
   about: { taskId: string; stepId: string; target: Target; intent: number },
   trouble: Trouble,
 ): Promise<void> {
@@ -341,7 +323,7 @@ function targetsOf(planned: PlannedStep): readonly Target[] {
   return planned.targets ?? planned.tasks.map(({ target }) => target)
 }
 
-function taskOf<Facts, World>(session: Session<Facts, World>, stepId: string, target: Target): TaskState | undefined {
+function taskOf(session: Session, stepId: string, target: Target): TaskState | undefined {
   return session.state().steps.get(stepId)?.tasks.get(target)
 }
 

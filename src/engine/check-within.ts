@@ -16,8 +16,8 @@ interface Within extends Pick<Task, 'stepId' | 'target' | 'timeoutMs'> {
 }
 
 /** A check inside a change step, while none of its tasks runs. So the first Ctrl-C ends it at once. */
-export async function checkWithin<Facts, World, Result>(
-  session: Session<Facts, World>,
+export async function checkWithin<Result>(
+  session: Session,
   { title, what, nextCommand: ofRollback, ...task }: Within,
   check: (task: TaskContext) => Promise<Result>,
 ): Promise<Result> {

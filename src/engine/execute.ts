@@ -24,13 +24,13 @@ export type RunEnd = 'finished' | 'rolled-back'
  * @throws FailedError a task failed, or the journal can't be written (exit 1)
  * @throws InputError plan, journal and runbook do not belong together (exit 2)
  */
-export async function execute<Facts, World>(context: RunContext<Facts, World>, until?: string): Promise<RunEnd> {
+export async function execute(context: RunContext, until?: string): Promise<RunEnd> {
   return await withSession(context, (session) => runSteps(session, until))
 }
 
 /** Continues the run or its rollback, whichever was interrupted. Throws as execute. */
-export async function resume<Facts, World>(context: RunContext<Facts, World>, until?: string): Promise<RunEnd> {
-  const work = async (session: Session<Facts, World>): Promise<RunEnd> => {
+export async function resume(context: RunContext, until?: string): Promise<RunEnd> {
+  const work = async (session: Session): Promise<RunEnd> => {
     const { direction, rollbackTo } = session.state()
     if (direction === 'forward') return await runSteps(session, until)
     await undoSteps(session, rollbackTo)
@@ -43,11 +43,7 @@ export async function resume<Facts, World>(context: RunContext<Facts, World>, un
 const lastStageKey = 'last stage'
 
 /** Finishes the run without the stages after this step. Throws as execute. */
-export async function finishAfter<Facts, World>(
-  context: RunContext<Facts, World>,
-  stepId: string,
-  why: string,
-): Promise<RunEnd> {
+export async function finishAfter(context: RunContext, stepId: string, why: string): Promise<RunEnd> {
   return await withSession(context, async (session) => {
     await note(session, { stepId, target: CLUSTER }, lastStageKey, why)
     return await runSteps(session, undefined)
@@ -55,7 +51,7 @@ export async function finishAfter<Facts, World>(
 }
 
 /** The way forward needs every node. Those that answer get their renewals even so. */
-async function requireNodes<Facts, World>(session: Session<Facts, World>): Promise<void> {
+async function requireNodes(session: Session): Promise<void> {
   const down = await awaitLocks(session)
   await renew(session, (target) => !session.locks.unlocked.includes(target), 'end')
   await noteUnrenewed(session, [...down.keys()])
@@ -63,7 +59,7 @@ async function requireNodes<Facts, World>(session: Session<Facts, World>): Promi
   if (first !== undefined) throw first
 }
 
-const runSteps = <Facts, World>(session: Session<Facts, World>, until: string | undefined): Promise<RunEnd> =>
+const runSteps = (session: Session, until: string | undefined): Promise<RunEnd> =>
   goForward(session, until)
     .catch((error: unknown) => afterFailure(session, error))
     .catch(async (error: unknown) => {
@@ -72,7 +68,7 @@ const runSteps = <Facts, World>(session: Session<Facts, World>, until: string | 
       throw error
     })
 
-async function goForward<Facts, World>(session: Session<Facts, World>, until: string | undefined): Promise<RunEnd> {
+async function goForward(session: Session, until: string | undefined): Promise<RunEnd> {
   const { context, journal } = session
   const state = session.state()
   if (state.direction === 'rollback') {
@@ -124,7 +120,7 @@ async function goForward<Facts, World>(session: Session<Facts, World>, until: st
 }
 
 /** Whether this step is a precondition of a change that has not begun. What it saw for an earlier command may be days old. */
-function isReliedOn<Facts, World>(session: Session<Facts, World>, stepId: string): boolean {
+function isReliedOn(session: Session, stepId: string): boolean {
   const { steps, state } = session
   const gate = steps.get(stepId)
   if (gate?.kind !== 'gate' || !gate.isPrecondition) return false
@@ -132,11 +128,11 @@ function isReliedOn<Facts, World>(session: Session<Facts, World>, stepId: string
   return next !== undefined && !isInForce(state(), next.id) && !state().checkpoints.includes(next.id)
 }
 
-const actsOnlyOnRollback = <Facts, World>(step: Step<Facts, World> | undefined): boolean =>
+const actsOnlyOnRollback = (step: Step | undefined): boolean =>
   step?.kind === 'change' && step.operation.actsOnlyOnRollback === true
 
-async function runStep<Facts, World>(
-  session: Session<Facts, World>,
+async function runStep(
+  session: Session,
   planned: PlannedStep,
   wanted: readonly PlannedStep[],
 ): Promise<'done' | 'rollback'> {
@@ -155,25 +151,21 @@ async function runStep<Facts, World>(
 }
 
 /** @param wanted the steps up to the one at which the run shall stop */
-const isNeedless = <Facts, World>(
-  { context, state }: Session<Facts, World>,
-  { id, supersededBy }: ChangeStep<Facts, World>,
+const isNeedless = (
+  { context, state }: Session,
+  { id, supersededBy }: ChangeStep,
   wanted: readonly PlannedStep[],
 ): boolean =>
   !context.operator.mayStop && wanted.some(({ stepId }) => stepId === supersededBy) && !isInForce(state(), id)
 
-async function skip<Facts, World>(
-  session: Session<Facts, World>,
-  stepId: string,
-  supersededBy?: string,
-): Promise<'done'> {
+async function skip(session: Session, stepId: string, supersededBy?: string): Promise<'done'> {
   await session.journal.append({ kind: 'skipped', stepId, by: `migrate ${toolVersion()}` })
   session.context.emit({ kind: 'step-skipped', stepId, ...(supersededBy && { supersededBy }) })
   return 'done'
 }
 
 /** Reads facts and saves them: first the file, then the journal record with its digest. */
-async function runRecord<Facts, World>(session: Session<Facts, World>, step: RecordStep<Facts>): Promise<void> {
+async function runRecord(session: Session, step: RecordStep): Promise<void> {
   const { context, journal } = session
   // It tries the same paths as the records before it, but not as one that it replaces.
   const { [step.saveAs]: _replaced, ...earlier } = await loadRecords(session)
@@ -188,7 +180,7 @@ async function runRecord<Facts, World>(session: Session<Facts, World>, step: Rec
 }
 
 /** The next step, if it is a gate that would read all of the record again. One reading serves both. */
-function gateThatCovers<Facts, World>(session: Session<Facts, World>, { id, reads }: RecordStep<Facts>) {
+function gateThatCovers(session: Session, { id, reads }: RecordStep) {
   const [next] = stepsAfter(session, id)
   const isPlain = next?.kind === 'gate' && next.targets === undefined && next.preflight !== true
   return isPlain && reads.every((one) => next.reads.includes(one)) ? next : null

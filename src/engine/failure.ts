@@ -16,7 +16,7 @@ interface Outcome {
 }
 
 /** Throws the error again, with its exit code. */
-export async function afterFailure<Facts, World>(session: Session<Facts, World>, error: unknown): Promise<never> {
+export async function afterFailure(session: Session, error: unknown): Promise<never> {
   if (!(error instanceof FailedError || error instanceof BlockedError)) throw error
   const { step } = error.context
   const state = session.state()
@@ -29,8 +29,8 @@ export async function afterFailure<Facts, World>(session: Session<Facts, World>,
   throw error
 }
 
-async function agreedCanary<Facts, World>(
-  { context }: Session<Facts, World>,
+async function agreedCanary(
+  { context }: Session,
   about: AboutFailure,
   error: MigrateError,
 ): Promise<FailedCanary | null> {
@@ -41,17 +41,13 @@ async function agreedCanary<Facts, World>(
   return agrees === false ? null : trial
 }
 
-const leftInPlace = <Facts, World>(
-  { state }: Session<Facts, World>,
-  { inForce, instead }: AboutFailure,
-  { context }: MigrateError,
-): Outcome => ({
+const leftInPlace = ({ state }: Session, { inForce, instead }: AboutFailure, { context }: MigrateError): Outcome => ({
   lines: [`${inForce}. Nothing was rolled back.`],
   next: `${instead}. Otherwise: ${context.next ?? nextCommandText(state())}`,
 })
 
-async function undoCanary<Facts, World>(
-  session: Session<Facts, World>,
+async function undoCanary(
+  session: Session,
   { to, checkId, announcement, undone, next }: FailedCanary,
   stepId: string,
 ): Promise<Outcome> {
@@ -72,7 +68,7 @@ async function undoCanary<Facts, World>(
 }
 
 /** @returns false if the run has no such gate */
-async function checkAgain<Facts, World>(session: Session<Facts, World>, gateId: string): Promise<boolean> {
+async function checkAgain(session: Session, gateId: string): Promise<boolean> {
   const planned = session.context.plan.steps.find(({ stepId }) => stepId === gateId)
   const gate = session.steps.get(gateId)
   if (planned === undefined || gate?.kind !== 'gate') return false

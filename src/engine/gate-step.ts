@@ -7,6 +7,7 @@ import {
   type GateStep,
   isBlocking,
   type PlannedStep,
+  type Records,
   type Target,
   wholeFix,
 } from './model.ts'
@@ -21,11 +22,7 @@ export const factsRead = { id: 'facts-read', title: 'the cluster can be read' } 
  * Checks until nothing blocks. Pre-flight gates in a row judge one reading, as they do in a plan, until one of them has to wait.
  * @throws BlockedError with what blocks and is not in progress, or with what still blocks when the time is up
  */
-export async function runGate<Facts, World>(
-  session: Session<Facts, World>,
-  planned: PlannedStep,
-  step: GateStep<Facts>,
-): Promise<void> {
+export async function runGate(session: Session, planned: PlannedStep, step: GateStep): Promise<void> {
   const { context, journal } = session
   const { clock, interrupts, inProgress } = context
   const beganMs = clock.nowMs()
@@ -89,9 +86,9 @@ export async function runGate<Facts, World>(
 }
 
 /** The pre-flight gates that follow this one without another step between, and ask the same targets. */
-function gatesAfter<Facts, World>(session: Session<Facts, World>, gate: GateStep<Facts>): GateStep<Facts>[] {
+function gatesAfter(session: Session, gate: GateStep): GateStep[] {
   if (gate.preflight !== true) return []
-  const gates: GateStep<Facts>[] = []
+  const gates: GateStep[] = []
   for (const step of stepsAfter(session, gate.id)) {
     if (step?.kind !== 'gate' || step.preflight !== true || step.targets !== gate.targets) break
     gates.push(step)
@@ -100,22 +97,22 @@ function gatesAfter<Facts, World>(session: Session<Facts, World>, gate: GateStep
 }
 
 /** The next step, if it is a gate that reads nothing else. */
-function alsoReadFor<Facts, World>(session: Session<Facts, World>, gate: GateStep<Facts>): GateStep<Facts>[] {
+function alsoReadFor(session: Session, gate: GateStep): GateStep[] {
   const [next] = stepsAfter(session, gate.id)
   const isCovered =
     next?.kind === 'gate' && next.targets === gate.targets && next.reads.every((one) => gate.reads.includes(one))
   return isCovered && gate.preflight !== true ? [next] : []
 }
 
-const notesOf = <Facts, World>({ state }: Session<Facts, World>): Record<string, string> =>
+const notesOf = ({ state }: Session): Record<string, string> =>
   Object.fromEntries(state().notes.map(({ key, message }) => [key, message]))
 
 /** Facts that can't be read are an unknown finding: the gate waits for them too. null: they were read. */
-async function read<Facts, World>(
-  session: Session<Facts, World>,
-  step: GateStep<Facts>,
+async function read(
+  session: Session,
+  step: GateStep,
   families: readonly string[],
-  records: Record<string, Facts>,
+  records: Records,
 ): Promise<Finding | null> {
   try {
     session.facts = await session.context.reader.read(families, step.targets ?? 'all', session.facts, records)
@@ -136,13 +133,13 @@ async function read<Facts, World>(
   }
 }
 
-export async function loadRecords<Facts, World>(session: Session<Facts, World>): Promise<Record<string, Facts>> {
+export async function loadRecords(session: Session): Promise<Records> {
   const saved = [...session.state().records.values()]
   const loaded = await Promise.all(
     saved.map(async ({ name, file, sha256 }) => [name, await session.context.records.load(file, sha256)] as const),
   )
   // `load` has checked the digest, so these are the facts that a record step of this run saved.
-  return Object.fromEntries(loaded) as Record<string, Facts>
+  return Object.fromEntries(loaded) as Records
 }
 
 /** Findings that failed, for an error. What a finding quotes can't begin a line of its own. */
@@ -161,7 +158,7 @@ export const linesOf = (findings: readonly Finding[]): string[] =>
  * hidden it for a moment, or something has written it again.
  * @returns their titles
  */
-async function reopenSteps<Facts, World>(session: Session<Facts, World>, gateId: string): Promise<string[]> {
+async function reopenSteps(session: Session, gateId: string): Promise<string[]> {
   const { context, journal, state, steps } = session
   const order = context.plan.steps.map(({ stepId }) => stepId)
   const gates = new Set(order.slice(0, order.indexOf(gateId) + 1))
@@ -178,9 +175,9 @@ async function reopenSteps<Facts, World>(session: Session<Facts, World>, gateId:
 }
 
 /** The targets on which the step has something left to do. Empty if they can't be read: the gate's own error matters more. */
-async function targetsWithWork<Facts, World>(
-  session: Session<Facts, World>,
-  { operation }: ChangeStep<Facts, World>,
+async function targetsWithWork(
+  session: Session,
+  { operation }: ChangeStep,
   targets: readonly Target[],
 ): Promise<readonly Target[]> {
   const facts = await session.context.reader.read(operation.reads, targets, session.facts).catch(nullIfFailed)
@@ -189,8 +186,8 @@ async function targetsWithWork<Facts, World>(
   return targets.filter((target) => operation.diff(session.facts, target) !== null)
 }
 
-function blocked<Facts, World>(
-  { context, state }: Session<Facts, World>,
+function blocked(
+  { context, state }: Session,
   planned: PlannedStep,
   findings: readonly Finding[],
   reopened: readonly string[],

@@ -6,7 +6,7 @@ import type { Session } from './session.ts'
 import { isInForce } from './state.ts'
 
 /** A failure here must not hide why the run has stopped. The journal shows what is still held back. */
-export async function letGo<Facts, World>(session: Session<Facts, World>): Promise<void> {
+export async function letGo(session: Session): Promise<void> {
   const { context, steps, state } = session
   const { finished, direction, isTakenOver } = state()
   if (finished !== null || direction !== 'forward' || isTakenOver || context.interrupts.abort.aborted) return
@@ -17,7 +17,7 @@ export async function letGo<Facts, World>(session: Session<Facts, World>): Promi
   }
 }
 
-function openSteps<Facts, World>({ steps, state }: Session<Facts, World>, later: readonly PlannedStep[]) {
+function openSteps({ steps, state }: Session, later: readonly PlannedStep[]) {
   const now = state()
   const isStageEnd = ({ stage, stepId, phaseId }: PlannedStep) =>
     stage !== undefined && stepId === phaseId && now.checkpoints.includes(stepId)
@@ -27,11 +27,7 @@ function openSteps<Facts, World>({ steps, state }: Session<Facts, World>, later:
   })
 }
 
-async function letGoOf<Facts, World>(
-  session: Session<Facts, World>,
-  step: ChangeStep<Facts, World>,
-  open: readonly PlannedStep[],
-): Promise<void> {
+async function letGoOf(session: Session, step: ChangeStep, open: readonly PlannedStep[]): Promise<void> {
   const { context, journal, locks } = session
   const { reads } = step.operation
   session.facts = await context.reader.read(reads, [CLUSTER], session.facts)

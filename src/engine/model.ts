@@ -6,8 +6,8 @@ export type * from './plan.ts'
 
 /**
  * What the engine works with: operations, steps, runbooks, plans. It knows operations only by these interfaces and
- * nothing of K3s, Cilium or SSH: `Facts` (what is true) and `World` (what can be acted on) are type parameters
- * everywhere.
+ * nothing of K3s, Cilium or SSH: `Facts` (what is true) and `World` (what can be acted on) are type parameters.
+ * Within a run the engine only hands them on, so there they are any object.
  */
 
 /** Where a change is made: a node by its name, or CLUSTER for what lives in the Kubernetes API. */
@@ -72,7 +72,7 @@ export interface WaveProgress {
 }
 
 /** Cuts a step's targets into waves. Each is chosen when the one before it has ended. */
-export interface Waves<Facts, World> {
+export interface Waves<Facts = object, World = object> {
   /** How many targets each wave would have by these facts, for the plan. Pure. */
   sizes(facts: Facts, targets: readonly Target[]): number[]
   /** How long `next` usually takes. */
@@ -207,7 +207,7 @@ interface StepBase {
 }
 
 /** Changes something. */
-export interface ChangeStep<Facts, World> extends StepBase {
+export interface ChangeStep<Facts = object, World = object> extends StepBase {
   readonly kind: 'change'
   readonly operation: BoundOperation<Facts, World>
   /** The rules about these are checked in pre-flight, and again just before the step. */
@@ -278,7 +278,7 @@ export interface ChangeStep<Facts, World> extends StepBase {
 export type UndoWhileDown = 'goes-on' | 'all-or-none' | 'waits'
 
 /** Checks something. While what blocks is in progress, it waits up to `timeoutMs`. */
-export interface GateStep<Facts> extends StepBase {
+export interface GateStep<Facts = object> extends StepBase {
   readonly kind: 'gate'
   readonly reads: readonly string[]
   /** Absent: a target that does not answer is an error. `answering`: `check` judges it. */
@@ -303,14 +303,14 @@ export interface GateStep<Facts> extends StepBase {
 }
 
 /** Reads facts and saves them in the run's folder under a name, for later gates and the report. */
-export interface RecordStep<Facts> extends StepBase {
+export interface RecordStep<Facts = object> extends StepBase {
   readonly kind: 'record'
   readonly reads: readonly string[]
   readonly saveAs: string
   when?(initial: Facts): boolean
 }
 
-export type Step<Facts, World> = ChangeStep<Facts, World> | GateStep<Facts> | RecordStep<Facts>
+export type Step<Facts = object, World = object> = ChangeStep<Facts, World> | GateStep<Facts> | RecordStep<Facts>
 
 export interface Phase<Facts, World> {
   readonly id: string
@@ -340,7 +340,7 @@ export interface Runbook<Facts, World, Params> {
 export type ReadTargets = readonly Target[] | 'all' | 'answering'
 
 /** What the record steps of a run have saved, by name. */
-export type Records<Facts> = Readonly<Record<string, Facts>>
+export type Records<Facts = object> = Readonly<Record<string, Facts>>
 
 export interface FactsReader<Facts> {
   /**

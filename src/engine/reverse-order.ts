@@ -8,11 +8,11 @@ import { isInForce } from './state.ts'
 import { endOnTrouble } from './task.ts'
 import { type RollbackStep, targetsOf, undoWave, undoWaves } from './undo.ts'
 
-const acts = <Facts, World>(session: Session<Facts, World>, { stepId }: RollbackStep): boolean =>
+const acts = (session: Session, { stepId }: RollbackStep): boolean =>
   'run' in changeStep(session, stepId).operation.undo
 
 /** What can be undone while these nodes are down: see `UndoWhileDown`. */
-function possibleSteps<Facts, World>(session: Session<Facts, World>, steps: readonly RollbackStep[], down: Target[]) {
+function possibleSteps(session: Session, steps: readonly RollbackStep[], down: Target[]) {
   const possible: RollbackStep[] = []
   for (const step of steps) {
     const intents = step.intents.filter(({ target }) => !down.includes(target))
@@ -29,8 +29,8 @@ const whenBack = (down: readonly Target[], command: string): string =>
   `When ${down.join(', ')} ${down.length === 1 ? 'answers' : 'answer'} again: ${command}. ${ifGoneForGood}`
 
 /** @param begin is not called if the rollback can undo nothing, so that the run can still go either way */
-export async function inReverseOrder<Facts, World>(
-  session: Session<Facts, World>,
+export async function inReverseOrder(
+  session: Session,
   steps: readonly RollbackStep[],
   silent: Down,
   nextCommand: string,

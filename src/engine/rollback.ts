@@ -61,10 +61,7 @@ function missedIntents({ stepId, tasks }: PlannedStep, state: RunState, made: re
 }
 
 /** Before the first undo, so that a rollback that is interrupted still knows them. */
-async function recordMissed<Facts, World>(
-  session: Session<Facts, World>,
-  steps: readonly RollbackStep[],
-): Promise<void> {
+async function recordMissed(session: Session, steps: readonly RollbackStep[]): Promise<void> {
   for (const { seq, taskId, stepId, target, change } of steps.flatMap(({ intents }) => intents).toReversed()) {
     if (seq !== notInJournal) continue
     const about = { taskId, stepId, target }
@@ -82,23 +79,18 @@ async function recordMissed<Facts, World>(
  * @throws WorseError: the rollback has finished, and the cluster is worse off than before the run
  * @throws StoppedError, FailedError, InputError as execute
  */
-export async function rollback<Facts, World>(context: RunContext<Facts, World>, to: string | null): Promise<void> {
+export async function rollback(context: RunContext, to: string | null): Promise<void> {
   await withSession(context, (session) => undoSteps(session, to), { inHurry: true })
 }
 
 /** As rollback, within a session. @param isAutomatic it takes back what has just failed, so no finding stops it */
-export async function undoSteps<Facts, World>(
-  session: Session<Facts, World>,
-  to: string | null,
-  { isAutomatic = false } = {},
-): Promise<void> {
+export async function undoSteps(session: Session, to: string | null, { isAutomatic = false } = {}): Promise<void> {
   const { context, journal, locks } = session
   const state = session.state()
   if (state.finished === 'rolled-back') return
   const all = [session, ...session.later]
   /** A later run keeps nothing. */
-  const stepsOf = (one: Session<Facts, World>) =>
-    rollbackSteps(one.context.plan, one.state(), one === session ? to : null)
+  const stepsOf = (one: Session) => rollbackSteps(one.context.plan, one.state(), one === session ? to : null)
   for (const one of all) refuseImpossible(one, stepsOf(one))
   const plan = joinedPlan(
     context.plan,
@@ -165,7 +157,7 @@ export async function undoSteps<Facts, World>(
 }
 
 /** Throws before anything is undone, and says what is possible instead. */
-function refuseImpossible<Facts, World>(session: Session<Facts, World>, steps: readonly RollbackStep[]): void {
+function refuseImpossible(session: Session, steps: readonly RollbackStep[]): void {
   for (const { stepId, title, intents } of steps) {
     const { undo } = changeStep(session, stepId).operation
     if (!('impossible' in undo)) continue

@@ -13,8 +13,8 @@ const isOfCluster = ({ trouble }: TaskTrouble): boolean =>
   trouble.kind !== 'abandoned' && trouble.error instanceof MigrateError && !(trouble.error instanceof BlockedError)
 
 /** Does what is urgent, calls `prepare`, and then works until the goal is reached. @throws StoppedError, FailedError */
-export async function inRounds<Facts, World>(
-  session: Session<Facts, World>,
+export async function inRounds(
+  session: Session,
   rounds: Rounds,
   nextCommand: string,
   prepare: () => Promise<Down>,

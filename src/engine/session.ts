@@ -42,7 +42,7 @@ export interface NextChange {
 }
 
 /** Everything that a run needs. All its effects go through these. */
-export interface RunContext<Facts, World> {
+export interface RunContext<Facts = object, World = object> {
   runId: string
   /** By which nodes know the run's guards and probes, if it has taken another run over. */
   idOnNodes?: string
@@ -106,17 +106,17 @@ export interface RunContext<Facts, World> {
 }
 
 /** A run while a process works on it: the locks are held, the journal is open and checked. */
-export interface Session<Facts, World> {
+export interface Session {
   /** Its plan is the one that this release carries on: see earlier-releases/steps.ts. */
-  readonly context: RunContext<Facts, World>
+  readonly context: RunContext
   readonly journal: Journal
   readonly locks: HeldLocks
   /** Of `context.later`. They share the locks. */
-  readonly later: readonly Session<Facts, World>[]
+  readonly later: readonly Session[]
   /** The runbook's steps by id. It may have lost some since an earlier release made the plan. */
-  readonly steps: ReadonlyMap<string, Step<Facts, World>>
+  readonly steps: ReadonlyMap<string, Step>
   /** The latest facts: read, or predicted from changes that were made. */
-  facts: Facts
+  facts: object
   /** The gates that come next, if `facts` were read for them too. */
   readFor: readonly string[]
   /** When this process last passed `lastCheck`. */
@@ -134,13 +134,13 @@ export interface Session<Facts, World> {
  * operator.
  * @param inHurry `work` begins as soon as some nodes are locked, and must call `awaitLocks` before it needs the others
  */
-export async function withSession<Facts, World, Result>(
-  context: RunContext<Facts, World>,
-  work: (session: Session<Facts, World>) => Promise<Result>,
+export async function withSession<Result>(
+  context: RunContext,
+  work: (session: Session) => Promise<Result>,
   { inHurry = false } = {},
 ): Promise<Result> {
   const locks = await takeLocks((context.later?.at(-1) ?? context).locks, inHurry ? context.clock : undefined)
-  let session: Session<Facts, World> | null = null
+  let session: Session | null = null
   const stopRequested = (): void => {
     context.emit({ kind: 'stop-requested' })
     // When the journal fails, the run notices it at its next record.
@@ -164,7 +164,7 @@ export async function withSession<Facts, World, Result>(
 }
 
 /** Who has broken the run's locks has changed the cluster, and the journal knows nothing of that. */
-async function refuseIfTakenOver<Facts, World>(session: Session<Facts, World>): Promise<void> {
+async function refuseIfTakenOver(session: Session): Promise<void> {
   const { context, journal, locks, state } = session
   // One that takes another over has had no locks before.
   const hadLocks = journal.entries.some((entry) => entry.kind === 'lock-taken' && entry.nonce !== locks.nonce)
@@ -183,10 +183,7 @@ async function refuseIfTakenOver<Facts, World>(session: Session<Facts, World>): 
  * null: no node is known to be deleted.
  * @param failure what has gone wrong meanwhile
  */
-export async function deletion<Facts, World>(
-  { context, state }: Session<Facts, World>,
-  failure?: FailedError,
-): Promise<FailedError | null> {
+export async function deletion({ context, state }: Session, failure?: FailedError): Promise<FailedError | null> {
   const deleted = (await context.deletedTargets?.(state())) ?? []
   if (deleted.length === 0) return null
   const [gone, them] = [`the cluster no longer has ${deleted.join(', ')}`, deleted.length === 1 ? 'it' : 'them']
@@ -201,7 +198,7 @@ export async function deletion<Facts, World>(
 }
 
 /** Call it on the way forward, when facts were read. */
-export async function refuseObstacle<Facts, World>(session: Session<Facts, World>, stepId: string): Promise<void> {
+export async function refuseObstacle(session: Session, stepId: string): Promise<void> {
   const obstacle = await session.context.obstacle?.(session.facts, session.state(), stepId)
   if (!obstacle) return
   await session.journal.append({ kind: 'stopped', reason: `blocked: ${obstacle.message}` })
@@ -227,10 +224,7 @@ function mayRelease(state: RunState | null, locks: HeldLocks): boolean {
   return state.finished !== null || state.isTakenOver || hasNoChanges(state)
 }
 
-async function openSession<Facts, World>(
-  context: RunContext<Facts, World>,
-  locks: HeldLocks,
-): Promise<Session<Facts, World>> {
+async function openSession(context: RunContext, locks: HeldLocks): Promise<Session> {
   const { plan, runbook, runId } = context
   const { journal, torn } = await openJournal(context.journal, context.clock)
   const state = followState(journal.entries)
@@ -268,7 +262,7 @@ async function openSession<Facts, World>(
   await journal.append({ kind: 'lock-taken', nonce, places, unasked, ...(tookOver && { tookOver: tookOver.nonce }) })
   context.emit({ kind: 'lock-taken', places, unasked, tookOver: tookOver !== null })
   const facts = factsSoFar(context, steps, before)
-  const sessions: Session<Facts, World>[] = []
+  const sessions: Session[] = []
   for (const one of context.later ?? []) {
     // On the screen, only one run begins.
     const opened = await openSession({ ...one, emit() {} }, locks)
@@ -289,14 +283,14 @@ async function openSession<Facts, World>(
 }
 
 /** The state of the run, joined with those of the later runs. */
-export const stateOfAll = <Facts, World>({ state, later }: Session<Facts, World>): RunState =>
+export const stateOfAll = ({ state, later }: Session): RunState =>
   joinedState(
     state(),
     later.map((one) => ({ runId: one.context.runId, state: one.state() })),
   )
 
-function checkIdentity<Facts, World>(
-  { runId, plan, runbook }: RunContext<Facts, World>,
+function checkIdentity(
+  { runId, plan, runbook }: RunContext,
   before: RunState,
   planDigest: string,
   journal: Journal,
@@ -315,11 +309,7 @@ function checkIdentity<Facts, World>(
 }
 
 /** The journal may be from somebody else, or changed by hand: its digests prove nothing. */
-function checkChanges<Facts, World>(
-  { name, entries }: Journal,
-  plan: Plan,
-  steps: ReadonlyMap<string, Step<Facts, World>>,
-): void {
+function checkChanges({ name, entries }: Journal, plan: Plan, steps: ReadonlyMap<string, Step>): void {
   for (const entry of entries) {
     if (entry.kind !== 'intent') continue
     const issue = undoerOf(plan, steps, entry.stepId)?.operation.undoUses?.safeParse(entry.change).error?.issues[0]
@@ -337,9 +327,7 @@ const recordBroken = (journal: Journal, { nonce, runId, user }: LockOwner) =>
  * Waits for the places that were slow when the session began in a hurry.
  * @returns the nodes that do not answer, with why
  */
-export async function awaitLocks<Facts, World>(
-  session: Session<Facts, World>,
-): Promise<ReadonlyMap<Target, FailedError>> {
+export async function awaitLocks(session: Session): Promise<ReadonlyMap<Target, FailedError>> {
   const { context, journal, locks, state } = session
   if (locks.awaited.length > 0) context.emit({ kind: 'locks-awaited', places: locks.awaited })
   const down = await locks.settle()
@@ -349,7 +337,7 @@ export async function awaitLocks<Facts, World>(
   return down
 }
 
-async function recordLaterLocks<Facts, World>(session: Session<Facts, World>): Promise<void> {
+async function recordLaterLocks(session: Session): Promise<void> {
   const { context, journal, locks, recordedLocks } = session
   const places = locks.places.filter((place) => !recordedLocks.includes(place))
   if (places.length === 0) return
@@ -359,20 +347,13 @@ async function recordLaterLocks<Facts, World>(session: Session<Facts, World>): P
 }
 
 /** Call it before changing these targets: some may not have answered when the locks were taken. */
-export async function lockTargets<Facts, World>(
-  session: Session<Facts, World>,
-  targets: readonly Target[],
-): Promise<void> {
+export async function lockTargets(session: Session, targets: readonly Target[]): Promise<void> {
   await session.locks.lockMissing(targets, session.state().brokenRuns)
   await recordLaterLocks(session)
 }
 
 /** The initial facts, with the run's changes so far predicted. */
-export function factsSoFar<Facts, World>(
-  context: RunContext<Facts, World>,
-  steps: ReadonlyMap<string, Step<Facts, World>>,
-  state: RunState,
-): Facts {
+export function factsSoFar(context: RunContext, steps: ReadonlyMap<string, Step>, state: RunState): object {
   let facts = context.initialFacts
   for (const stepId of state.steps.keys()) {
     const step = steps.get(stepId)
@@ -384,27 +365,27 @@ export function factsSoFar<Facts, World>(
 }
 
 /** The steps that the plan has after this one. undefined: the runbook has lost that step. */
-export function stepsAfter<Facts, World>({ context, steps }: Session<Facts, World>, id: string) {
+export function stepsAfter({ context, steps }: Session, id: string) {
   const ids = context.plan.steps.map(({ stepId }) => stepId)
   return ids.slice(ids.indexOf(id) + 1).map((one) => steps.get(one))
 }
 
 /** The step that undoes the changes of this one. */
-export function changeStep<Facts, World>(session: Session<Facts, World>, stepId: string): ChangeStep<Facts, World> {
+export function changeStep(session: Session, stepId: string): ChangeStep {
   const step = undoerOf(session.context.plan, session.steps, stepId)
   if (step !== undefined) return step
   throw lostStep(session, stepId)
 }
 
-export function lostStep<Facts, World>({ context }: Session<Facts, World>, stepId: string): InputError {
+export function lostStep({ context }: Session, stepId: string): InputError {
   return new InputError(`step ${stepId} of the journal is not in runbook ${context.runbook.name}`, {
     next: `Use migrate ${context.plan.toolVersion}, which started this run`,
   })
 }
 
 /** Stops the run because the operator asked for it: exit 4. */
-export async function stopRun<Facts, World>(
-  { context, journal, state }: Session<Facts, World>,
+export async function stopRun(
+  { context, journal, state }: Session,
   reason: string,
   stepId: string | undefined,
   next = nextCommandText(state()),

@@ -29,8 +29,8 @@ export type Trouble =
  * @returns null when it succeeded
  * @throws JournalFailure: the run must end at once
  */
-export async function runTask<Facts, World>(
-  session: Session<Facts, World>,
+export async function runTask(
+  session: Session,
   { stepId, target, timeoutMs, down = [], wave, copesWithDown = false }: Task,
   work: (task: TaskContext) => Promise<void>,
 ): Promise<Trouble | null> {
@@ -101,11 +101,7 @@ const deletionLookEveryMs = 10_000
  * A task would wait for a deleted node until its time is up. Rejects when `over` is aborted.
  * @param only null: any node counts
  */
-async function untilDeletion<Facts, World>(
-  session: Session<Facts, World>,
-  only: Target | null,
-  over: AbortSignal,
-): Promise<FailedError> {
+async function untilDeletion(session: Session, only: Target | null, over: AbortSignal): Promise<FailedError> {
   const { clock, deletedTargets } = session.context
   for (;;) {
     await clock.sleep(deletionLookEveryMs, over)
@@ -116,8 +112,8 @@ async function untilDeletion<Facts, World>(
 }
 
 /** TaskContext.note */
-export async function note<Facts, World>(
-  { context, journal, state }: Session<Facts, World>,
+export async function note(
+  { context, journal, state }: Session,
   { stepId, target }: Pick<Task, 'stepId' | 'target'>,
   key: string,
   message: string,
@@ -147,8 +143,8 @@ export interface TaskTrouble {
  * @param what the work, such as the step's title
  * @throws StoppedError after the second Ctrl-C, else FailedError
  */
-export async function endOnTrouble<Facts, World>(
-  session: Session<Facts, World>,
+export async function endOnTrouble(
+  session: Session,
   stepId: string,
   what: string,
   tasks: readonly TaskTrouble[],

@@ -20,12 +20,12 @@ export interface RollbackStep {
 
 export const targetsOf = (intents: readonly IntentState[]): Target[] => [...new Set(intents.map((one) => one.target))]
 
-export const titleOf = <Facts, World>({ context }: Session<Facts, World>, stepId: string): string =>
+export const titleOf = ({ context }: Session, stepId: string): string =>
   context.plan.steps.find((step) => step.stepId === stepId)?.title ?? stepId
 
 /** The targets of a step that are undone together, in turn. */
-export function undoWaves<Facts, World>(
-  session: Session<Facts, World>,
+export function undoWaves(
+  session: Session,
   stepId: string,
   left: readonly Target[],
   rollback: { nextCommand: string; down: readonly Target[] },
@@ -45,7 +45,7 @@ type Undoing = Required<Pick<Task, 'stepId' | 'wave' | 'down' | 'copesWithDown'>
   Pick<TaskContext, 'patienceMs' | 'recheck'>
 
 /** Undoes a step on the targets of a wave. A target on which it is undone already gets its last undo again. */
-export async function undoWave<Facts, World>(session: Session<Facts, World>, how: Undoing): Promise<TaskTrouble[]> {
+export async function undoWave(session: Session, how: Undoing): Promise<TaskTrouble[]> {
   const undoTarget = async (target: Target): Promise<TaskTrouble[]> => {
     const { intents = [] } = session.state().steps.get(how.stepId)?.tasks.get(target) ?? {}
     const open = notUndone({ intents }).toReversed()
@@ -68,7 +68,7 @@ const aboutUndo = (intent: IntentState) => ({
 })
 
 /** For a change that is gone, although its own undo never ran. */
-export async function countAsUndone<Facts, World>({ journal }: Session<Facts, World>, intent: IntentState) {
+export async function countAsUndone({ journal }: Session, intent: IntentState) {
   await journal.append({ kind: 'undo-intent', ...aboutUndo(intent) })
   await journal.append({ kind: 'undone', ...aboutUndo(intent) })
 }
@@ -77,8 +77,8 @@ export async function countAsUndone<Facts, World>({ journal }: Session<Facts, Wo
  * Returns what went wrong, after it was written to the journal.
  * @param isLast no other change of its step is left on its target
  */
-async function undoIntent<Facts, World>(
-  session: Session<Facts, World>,
+async function undoIntent(
+  session: Session,
   { wave, down, copesWithDown, stepId, ...ofRound }: Undoing,
   intent: IntentState,
   isLast: boolean,

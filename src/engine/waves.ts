@@ -2,8 +2,8 @@ import { checkWithin } from './check-within.ts'
 import type { ChangeStep, RunningWave, Target, WaveProgress, Waves } from './model.ts'
 import type { Session } from './session.ts'
 
-type Paced<Facts, World> = Pick<ChangeStep<Facts, World>, 'id' | 'title' | 'order' | 'timeoutMs'> & {
-  waves?: Waves<Facts, World> | undefined
+type Paced = Pick<ChangeStep, 'id' | 'title' | 'order' | 'timeoutMs'> & {
+  waves?: Waves | undefined
 }
 
 interface InRollback {
@@ -17,9 +17,9 @@ interface InRollback {
  * The targets that go together, in turn: as the step's waves choose them, or else all at once or one by one. The caller ends a
  * wave before it asks for the next.
  */
-export async function* wavesOf<Facts, World>(
-  session: Session<Facts, World>,
-  step: Paced<Facts, World>,
+export async function* wavesOf(
+  session: Session,
+  step: Paced,
   start: WaveProgress,
   rollback?: InRollback,
 ): AsyncGenerator<RunningWave> {
@@ -48,10 +48,10 @@ function afterWave(progress: WaveProgress, targets: readonly Target[]): WaveProg
   }
 }
 
-async function choose<Facts, World>(
-  session: Session<Facts, World>,
-  { id: stepId, title, timeoutMs }: Paced<Facts, World>,
-  waves: Waves<Facts, World>,
+async function choose(
+  session: Session,
+  { id: stepId, title, timeoutMs }: Paced,
+  waves: Waves,
   progress: WaveProgress,
   rollback: InRollback | undefined,
 ): Promise<readonly Target[]> {

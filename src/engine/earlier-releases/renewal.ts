@@ -13,7 +13,7 @@ import { undoerOf } from './steps.ts'
 const timeoutMs = 60_000
 
 /** For each step and target with a change in force that has a renewal. */
-const renewals = <Facts, World>({ context, steps, state }: Session<Facts, World>) =>
+const renewals = ({ context, steps, state }: Session) =>
   [...state().steps.values()].flatMap(({ stepId, tasks }) => {
     const renewal = undoerOf(context.plan, steps, stepId)?.operation.renewal
     return [...tasks.values()].flatMap((task) => {
@@ -26,8 +26,8 @@ const renewals = <Facts, World>({ context, steps, state }: Session<Facts, World>
  * Renews on these targets, which must be locked.
  * @param ifFailed nothing may block a rollback, so a rollback only notes a failure
  */
-export async function renew<Facts, World>(
-  session: Session<Facts, World>,
+export async function renew(
+  session: Session,
   isWanted: (target: Target) => boolean,
   ifFailed: 'end' | 'note',
 ): Promise<void> {
@@ -56,10 +56,7 @@ export async function renew<Facts, World>(
 }
 
 /** Says which of these nodes may still run an earlier release's program. */
-export async function noteUnrenewed<Facts, World>(
-  session: Session<Facts, World>,
-  down: readonly Target[],
-): Promise<void> {
+export async function noteUnrenewed(session: Session, down: readonly Target[]): Promise<void> {
   if (!isEarlierRelease(session.context.plan.toolVersion)) return
   for (const { stepId, target, renewal } of renewals(session).filter((one) => down.includes(one.target))) {
     const message = `${target} is down, and may have ${renewal.of} of an earlier release. The next resume or rollback that reaches ${target} replaces it`
