@@ -1,5 +1,5 @@
+import type { NodeRow } from './events.ts'
 import type { Target } from './model.ts'
-import type { NodeRow } from './operator.ts'
 import type { RunState } from './state.ts'
 
 export interface Action {

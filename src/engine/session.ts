@@ -1,6 +1,7 @@
 import { BlockedError, FailedError, InputError, messageOf } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { continued, undoerOf } from './earlier-releases/steps.ts'
+import type { Emit } from './events.ts'
 import type { AboutFailure } from './failure-model.ts'
 import { formats, isEarlierRelease, isLaterRelease, ofLaterRelease } from './formats.ts'
 import { joinedState } from './joined-runs.ts'
@@ -20,7 +21,7 @@ import {
   type TaskContext,
 } from './model.ts'
 import { nextCommandText, rollbackTowards } from './next-commands.ts'
-import { type Emit, type Interrupts, type Operator, StoppedError, type WorseError } from './operator.ts'
+import { type Interrupts, type Operator, StoppedError, type WorseError } from './operator.ts'
 import { stepsById } from './planner.ts'
 import type { Rounds } from './rounds-model.ts'
 import { changesInForce, followState, hasNoChanges, type IntentState, type RunState, takenOverKey } from './state.ts'

@@ -1,7 +1,7 @@
 import wrapAnsi from 'wrap-ansi'
 import { timeLeft } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import type { EngineEvent } from '../engine/operator.ts'
+import type { EngineEvent } from '../engine/events.ts'
 import { eventText, waitingFor } from './event-text.ts'
 import { FoldedDisplay, mostRows } from './folded-display.ts'
 import type { Now, Renderer } from './renderer.ts'

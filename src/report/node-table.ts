@@ -1,5 +1,5 @@
 import { visible } from '../base/visible.ts'
-import type { NodeRow } from '../engine/operator.ts'
+import type { NodeRow } from '../engine/events.ts'
 import { coloursOf, paragraph, type TextOptions, table } from './table.ts'
 
 /** Where each node stands in a rollback. It is the last thing on the screen. @param changes sentences that go before it */

@@ -1,6 +1,6 @@
 import { timeLeft } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import type { EngineEvent } from '../engine/operator.ts'
+import type { EngineEvent } from '../engine/events.ts'
 import { eventText, waitingFor } from './event-text.ts'
 import { stepHeadings } from './step-headings.ts'
 

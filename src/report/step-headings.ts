@@ -1,5 +1,5 @@
+import type { EngineEvent } from '../engine/events.ts'
 import type { Plan, PlannedStep, Target } from '../engine/model.ts'
-import type { EngineEvent } from '../engine/operator.ts'
 import { isEffective, isRollbackOnly, placeText, roughly, takesMs } from './plan-summary.ts'
 
 interface Heading {

@@ -1,6 +1,6 @@
 /** The rollback's table for `status`, where no rollback is unfinished. It needs no run on this machine, and changes nothing. */
 import { unreachable } from '../access/kube/read.ts'
-import type { NodeRow } from '../engine/operator.ts'
+import type { NodeRow } from '../engine/events.ts'
 import type { Facts, NodeFacts } from '../model/facts/facts.ts'
 import {
   deadMembersText,

@@ -33,8 +33,8 @@ export function stateAfter(plan: Plan, { through, backAt }: Course): RunState {
   if (backAt !== undefined) {
     const intents = rollbackSteps(plan, state(), backAt).flatMap((step) => step.intents)
     records.push({ kind: 'rollback-started', to: backAt, operator: 'a' })
-    for (const { taskId, stepId, target, seq } of intents) {
-      const about = { taskId: `${taskId}_undo`, stepId, target, intent: seq }
+    for (const { stepId, target, seq } of intents) {
+      const about = { taskId: `${stepId}_${target}_undo`, stepId, target, intent: seq }
       records.push({ kind: 'undo-intent', ...about }, { kind: 'undone', ...about })
     }
     records.push({ kind: 'rollback-finished', to: backAt })

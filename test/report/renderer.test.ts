@@ -1,7 +1,7 @@
 import { PassThrough } from 'node:stream'
 import { stripVTControlCharacters } from 'node:util'
 import { expect, test } from 'vitest'
-import type { EngineEvent } from '../../src/engine/operator.ts'
+import type { EngineEvent } from '../../src/engine/events.ts'
 import { eventText, waitingFor } from '../../src/report/event-text.ts'
 import { findingsText } from '../../src/report/findings-text.ts'
 import { eventLineSchema, jsonRenderer } from '../../src/report/json-renderer.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { toolVersion } from '../../src/base/version.ts'
-import type { EngineEvent } from '../../src/engine/operator.ts'
+import type { EngineEvent } from '../../src/engine/events.ts'
 import { standing } from '../../src/report/status-text.ts'
 import { prepare } from './base.ts'
 import { inPlace } from './campaign.ts'

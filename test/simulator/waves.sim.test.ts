@@ -1,6 +1,6 @@
 /** The commit and its rollback, with enough agents for waves of several. */
 import { expect, test } from 'vitest'
-import type { EngineEvent } from '../../src/engine/operator.ts'
+import type { EngineEvent } from '../../src/engine/events.ts'
 import { type Base, planNow, prepare } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { end, powerOff, reconcile, start } from './cluster/evolve.ts'

@@ -6,8 +6,8 @@ import type { Member } from '../../cluster/datastore/members.ts'
 import { type EtcdState, etcdState, isMember, votes } from '../../cluster/datastore/quorum.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import { isActive } from '../../cluster/k3s/unit.ts'
+import type { NodeRow } from '../../engine/events.ts'
 import type { Finding } from '../../engine/model.ts'
-import type { NodeRow } from '../../engine/operator.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 
 export interface Observed {

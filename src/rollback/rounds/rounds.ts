@@ -1,8 +1,8 @@
 /** Gives the engine the rounds of a run's rollback, and the commands that only show them one look. */
 
 import { clusterPace } from '../../cluster/host/pace.ts'
+import type { Emit } from '../../engine/events.ts'
 import { CLUSTER } from '../../engine/model.ts'
-import type { Emit } from '../../engine/operator.ts'
 import type { Decision, Down, Rounds } from '../../engine/rounds-model.ts'
 import { isInForce, type RunState } from '../../engine/state.ts'
 import { decide, survey, type Work } from './decide.ts'

@@ -1,5 +1,6 @@
+import type { EngineEvent } from '../../../src/engine/events.ts'
 import type { Plan } from '../../../src/engine/model.ts'
-import type { EngineEvent, Operator } from '../../../src/engine/operator.ts'
+import type { Operator } from '../../../src/engine/operator.ts'
 import type { RunContext } from '../../../src/engine/session.ts'
 import type { Inventory } from '../../../src/inventory/schema.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'

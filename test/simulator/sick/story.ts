@@ -1,6 +1,6 @@
 /** A story is a list of events on one cluster. main.ts has their forms. */
 import { duration } from '../../../src/base/duration.ts'
-import type { EngineEvent } from '../../../src/engine/operator.ts'
+import type { EngineEvent } from '../../../src/engine/events.ts'
 import { eventText } from '../../../src/report/event-text.ts'
 import { reconcile } from '../cluster/evolve.ts'
 import { hasQuorum } from '../cluster/schedule.ts'
