@@ -16,8 +16,8 @@ import {
 import { nextCommandText, rollbackCommand } from './next-commands.ts'
 import type { StepAnswer } from './operator.ts'
 import { factsSoFar, lockTargets, type NextChange, refuseObstacle, type Session, stopRun } from './session.ts'
-import { isInForce, nextTaskId, notUndone, type TaskState } from './state.ts'
-import { endOnTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
+import { isInForce, notUndone, type TaskState } from './state.ts'
+import { endOnTrouble, newTask, recordTrouble, runTask, type TaskTrouble, type Trouble } from './task.ts'
 import { wavesOf } from './waves.ts'
 
 /** The change that a target needs now, by its latest facts. */
@@ -239,13 +239,13 @@ async function verifyFoundDone(
 ): Promise<void> {
   const last = notUndone(task).at(-1)
   if (last === undefined) return
-  const { target, taskId, seq, change } = last
-  const about = { taskId, stepId: step.id, target }
+  const { target, seq, change } = last
+  const about = newTask(session, step.id, target)
   const trouble = await runTask(session, { ...about, timeoutMs: step.timeoutMs }, (context) =>
     verify(session, step, { target, change }, context),
   )
   if (trouble === null) return await recordFoundDone(session, step, target, seq)
-  await recordTrouble(session, { ...about, intent: seq }, trouble)
+  await recordTrouble(session, 'failed', { ...about, intent: seq }, trouble)
   await endOnTrouble(session, step.id, planned.title, [{ target, trouble }])
 }
 
@@ -272,7 +272,7 @@ export async function makeChange(
   const { context, journal } = session
   const { operation, timeoutMs } = step
   const { target, change } = job
-  const about = { taskId: nextTaskId(step.id, target, taskOf(session, step.id, target)), stepId: step.id, target }
+  const about = newTask(session, step.id, target)
   const undo = undoNote(operation.undo)
   const { seq: intent } = await journal.append({ kind: 'intent', ...about, change, undo })
   const { summary } = operation.render(change)
@@ -286,7 +286,7 @@ export async function makeChange(
     await verify(session, step, job, task)
   })
   if (trouble !== null) {
-    await recordTrouble(session, { ...about, intent }, trouble)
+    await recordTrouble(session, 'failed', { ...about, intent }, trouble)
     return trouble
   }
   await journal.append({ kind: 'done', ...about, intent })
@@ -304,19 +304,6 @@ async function verify(
   faultPoint('task.beforeVerify', step.id)
   await step.operation.verify(context.world, target, change, task)
   faultPoint('task.afterVerify', step.id)
-}
-
-async function recordTrouble(
-  { context, journal }: Session,
-  about: { taskId: string; stepId: string; target: Target; intent: number },
-  trouble: Trouble,
-): Promise<void> {
-  // An intent without an outcome already means "in doubt".
-  if (trouble.kind === 'abandoned') return
-  const error = messageOf(trouble.error)
-  const inDoubt = trouble.kind === 'in-doubt'
-  await journal.append({ kind: 'failed', ...about, error, inDoubt })
-  context.emit({ kind: 'task-failed', stepId: about.stepId, target: about.target, error, inDoubt })
 }
 
 function targetsOf(planned: PlannedStep): readonly Target[] {

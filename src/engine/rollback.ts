@@ -11,8 +11,8 @@ import { inReverseOrder } from './reverse-order.ts'
 import { inRounds } from './rounds.ts'
 import type { Down } from './rounds-model.ts'
 import { awaitLocks, changeStep, type RunContext, type Session, stateOfAll, stopRun, withSession } from './session.ts'
-import { beforeUndo, changesInForce, type IntentState, isInForce, nextTaskId, type RunState } from './state.ts'
-import { note } from './task.ts'
+import { changesInForce, type IntentState, isInForce, type RunState } from './state.ts'
+import { newTask, note } from './task.ts'
 import { countAsUndone, type RollbackStep, targetsOf } from './undo.ts'
 
 /** A move has about a hundred checkpoints, and `status` knows which of them matter. */
@@ -36,35 +36,27 @@ export function rollbackSteps(plan: Plan, state: RunState, to: string | null): r
   for (const planned of plan.steps.slice(kept).toReversed()) {
     const { stepId, title } = planned
     const made = changesInForce(state, stepId).toSorted((a, b) => b.seq - a.seq)
-    const intents = planned.gained && steps.length > 0 ? [...missedIntents(planned, state, made), ...made] : made
+    const intents = planned.gained && steps.length > 0 ? [...missedIntents(planned, made), ...made] : made
     if (intents.length > 0) steps.push({ stepId, title, intents })
   }
   return steps
 }
 
 const notInJournal = -1
+const missed = { seq: notInJournal, outcome: 'done', canUndo: true, undo: 'none' } as const
 
 /** What a step that acts only on rollback would have noted, if the runbook had had it when the run passed its place. */
-function missedIntents({ stepId, tasks }: PlannedStep, state: RunState, made: readonly IntentState[]): IntentState[] {
+function missedIntents({ stepId, tasks }: PlannedStep, made: readonly IntentState[]): IntentState[] {
   return tasks
     .filter(({ target }) => !made.some((intent) => intent.target === target))
-    .map(({ target, change }) => ({
-      seq: notInJournal,
-      stepId,
-      target,
-      change,
-      outcome: 'done',
-      canUndo: true,
-      ...beforeUndo,
-      taskId: nextTaskId(stepId, target, state.steps.get(stepId)?.tasks.get(target)),
-    }))
+    .map(({ target, change }) => ({ ...missed, stepId, target, change }))
 }
 
 /** Before the first undo, so that a rollback that is interrupted still knows them. */
 async function recordMissed(session: Session, steps: readonly RollbackStep[]): Promise<void> {
-  for (const { seq, taskId, stepId, target, change } of steps.flatMap(({ intents }) => intents).toReversed()) {
+  for (const { seq, stepId, target, change } of steps.flatMap(({ intents }) => intents).toReversed()) {
     if (seq !== notInJournal) continue
-    const about = { taskId, stepId, target }
+    const about = newTask(session, stepId, target)
     const undo = undoNote(changeStep(session, stepId).operation.undo)
     const intent = await session.journal.append({ kind: 'intent', ...about, change, undo })
     await session.journal.append({ kind: 'done', ...about, intent: intent.seq })

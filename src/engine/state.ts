@@ -9,7 +9,6 @@ export type TaskStatus =
 export interface IntentState {
   /** `seq` of its record. */
   readonly seq: number
-  readonly taskId: string
   readonly stepId: string
   readonly target: Target
   readonly change: unknown
@@ -17,13 +16,7 @@ export interface IntentState {
   /** False: nothing can bring back what was there before. */
   readonly canUndo: boolean
   readonly undo: 'none' | 'in-doubt' | 'failed' | 'undone'
-  /** Task id of the last attempt to undo it. */
-  readonly undoTaskId: string | null
-  readonly undoAttempts: number
 }
-
-/** What every intent begins with. */
-export const beforeUndo = { undo: 'none', undoTaskId: null, undoAttempts: 0 } as const
 
 export interface TaskState {
   readonly target: Target
@@ -112,25 +105,6 @@ export const isUntouched = (state: RunState): boolean =>
 /** Whether none of the run's changes is in force. */
 export const hasNoChanges = (state: RunState): boolean => !state.steps.keys().some((id) => isInForce(state, id))
 
-/**
- * The task id for the next attempt. A task in doubt keeps its id: the next attempt completes it. After a known outcome
- * the next attempt gets a new id, so that the journal tells them apart. `_` is in no step id and no node name, so two
- * tasks never share an id.
- */
-export function nextTaskId(stepId: string, target: Target, task: TaskState | undefined): string {
-  const last = task?.intents.at(-1)
-  if (last !== undefined && last.outcome === 'in-doubt' && last.undo === 'none') return last.taskId
-  const used = new Set(task?.intents.map((intent) => intent.taskId)).size
-  return used === 0 ? `${stepId}_${target}` : `${stepId}_${target}_${used + 1}`
-}
-
-/** The same for the next attempt to undo an intent. */
-export function nextUndoTaskId(intent: IntentState): string {
-  if (intent.undo === 'in-doubt' && intent.undoTaskId !== null) return intent.undoTaskId
-  const suffix = intent.undoAttempts === 0 ? '' : `_${intent.undoAttempts + 1}`
-  return `${intent.taskId}_undo${intent.seq}${suffix}`
-}
-
 type Draft<T> = { -readonly [K in keyof T]: T[K] }
 
 interface TaskDraft {
@@ -200,9 +174,9 @@ class Fold {
         this.#step(entry.stepId).status = 'started'
         break
       case 'intent': {
-        const { seq, taskId, stepId, target, change } = entry
+        const { seq, stepId, target, change } = entry
         const canUndo = !('impossible' in entry.undo)
-        const intent = { seq, taskId, stepId, target, change, outcome: 'in-doubt', canUndo, ...beforeUndo } as const
+        const intent = { seq, stepId, target, change, outcome: 'in-doubt', canUndo, undo: 'none' } as const
         this.#intents.set(seq, intent)
         const task = this.#task(stepId, target)
         task.intents.push(intent)
@@ -253,14 +227,10 @@ class Fold {
       case 'rollback-started':
         this.#course = { direction: 'rollback', rollbackTo: entry.to, takesAlong: entry.later ?? [], finished: null }
         break
-      case 'undo-intent': {
-        const intent = this.#intentOf(entry)
-        if (intent.undoTaskId !== entry.taskId) intent.undoAttempts += 1
-        intent.undoTaskId = entry.taskId
-        intent.undo = 'in-doubt'
+      case 'undo-intent':
+        this.#intentOf(entry).undo = 'in-doubt'
         this.#dropCheckpoint(entry.stepId)
         break
-      }
       case 'undone':
         this.#intentOf(entry).undo = 'undone'
         break

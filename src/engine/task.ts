@@ -18,6 +18,13 @@ export interface Task {
   copesWithDown?: boolean
 }
 
+/** What the records and events of a task that begins now have in common. `_` is in no step id and no node name, so the id is unique. */
+export const newTask = ({ journal }: Session, stepId: string, target: Target) => ({
+  taskId: `${stepId}_${target}_${journal.entries.length}`,
+  stepId,
+  target,
+})
+
 /** How a task ended when it did not succeed. */
 export type Trouble =
   | { kind: 'failed' | 'in-doubt'; error: unknown }
@@ -130,6 +137,21 @@ export async function note(
  */
 export function isInDoubt(error: unknown): boolean {
   return error instanceof Error && (error as { inDoubt?: unknown }).inDoubt === true
+}
+
+/** Tells the journal and the operator that the change of an intent, or its undo, did not succeed. */
+export async function recordTrouble(
+  { context, journal }: Session,
+  kind: 'failed' | 'undo-failed',
+  about: ReturnType<typeof newTask> & { intent: number },
+  trouble: Trouble,
+): Promise<void> {
+  // An intent without an outcome already means "in doubt".
+  if (trouble.kind === 'abandoned') return
+  const { stepId, target } = about
+  const failure = { error: messageOf(trouble.error), inDoubt: trouble.kind === 'in-doubt' }
+  await journal.append({ kind, ...about, ...failure })
+  context.emit({ kind: kind === 'failed' ? 'task-failed' : kind, stepId, target, ...failure })
 }
 
 /** One task that did not succeed. */

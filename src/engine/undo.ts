@@ -1,13 +1,12 @@
 /** Undoes the changes of one step, with a journal record before each. */
 
-import { messageOf } from '../base/errors.ts'
 import { allEnded } from './all-ended.ts'
 import { faultPoint } from './fault-point.ts'
 import type { RunningWave, Target, TaskContext } from './model.ts'
 import { WorseError } from './operator.ts'
 import { changeStep, type Session } from './session.ts'
-import { type IntentState, nextUndoTaskId, notUndone } from './state.ts'
-import { runTask, type Task, type TaskTrouble, type Trouble } from './task.ts'
+import { type IntentState, notUndone } from './state.ts'
+import { newTask, recordTrouble, runTask, type Task, type TaskTrouble, type Trouble } from './task.ts'
 import { wavesOf } from './waves.ts'
 
 /** What a rollback undoes of one step. */
@@ -60,17 +59,11 @@ export async function undoWave(session: Session, how: Undoing): Promise<TaskTrou
   return (await allEnded(how.wave.targets.map(undoTarget))).flat()
 }
 
-const aboutUndo = (intent: IntentState) => ({
-  taskId: nextUndoTaskId(intent),
-  stepId: intent.stepId,
-  target: intent.target,
-  intent: intent.seq,
-})
-
 /** For a change that is gone, although its own undo never ran. */
-export async function countAsUndone({ journal }: Session, intent: IntentState) {
-  await journal.append({ kind: 'undo-intent', ...aboutUndo(intent) })
-  await journal.append({ kind: 'undone', ...aboutUndo(intent) })
+export async function countAsUndone(session: Session, { stepId, target, seq }: IntentState) {
+  const about = { ...newTask(session, stepId, target), intent: seq }
+  await session.journal.append({ kind: 'undo-intent', ...about })
+  await session.journal.append({ kind: 'undone', ...about })
 }
 
 /**
@@ -89,7 +82,7 @@ async function undoIntent(
   const { undo } = operation
   // The rollback has refused the last one before it began.
   const how = 'how' in undo ? undo.how : 'notNeeded' in undo ? undo.notNeeded : undo.impossible
-  const about = aboutUndo(intent)
+  const about = { ...newTask(session, stepId, target), intent: intent.seq }
   await journal.append({ kind: 'undo-intent', ...about })
   context.emit({ kind: 'undo-started', stepId, target, taskId: about.taskId, how, timeoutMs })
   const startedMs = context.clock.nowMs()
@@ -108,10 +101,6 @@ async function undoIntent(
     context.emit({ kind: 'undo-done', stepId, target, durationMs: context.clock.nowMs() - startedMs })
     return null
   }
-  if (trouble.kind !== 'abandoned') {
-    const failure = { error: messageOf(trouble.error), inDoubt: trouble.kind === 'in-doubt' }
-    await journal.append({ kind: 'undo-failed', ...about, ...failure })
-    context.emit({ kind: 'undo-failed', stepId, target, ...failure })
-  }
+  await recordTrouble(session, 'undo-failed', about, trouble)
   return trouble
 }

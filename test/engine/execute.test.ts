@@ -173,11 +173,13 @@ test('Ctrl-C twice: the running task is in doubt; resume checks it and keeps its
   machine.world.onWrite = () => undefined
   expect(await machine.resume()).toBe('finished')
   const intents = (await machine.entries()).filter(({ kind }) => kind === 'intent')
-  expect(intents.filter((entry) => entry.kind === 'intent' && entry.taskId === 'stop_b')).toHaveLength(2)
+  expect(
+    intents.filter((entry) => entry.kind === 'intent' && `${entry.stepId} ${entry.target}` === 'stop b'),
+  ).toHaveLength(2)
   expect(machine.operator.drifts, 'a change that the run left half done is not drift').toEqual([])
 })
 
-test('a task past its deadline is in doubt; a task that failed gets a new id when it is tried again', async () => {
+test('a task past its deadline is in doubt; each attempt has an id of its own', async () => {
   const machine = new ToyMachine()
   machine.world.onWrite = (target, key) =>
     target === 'b' && key === 'service' ? new Promise(() => undefined) : undefined
@@ -202,9 +204,9 @@ test('a task past its deadline is in doubt; a task that failed gets a new id whe
   machine.world.onWrite = () => undefined
   await machine.resume()
   const ids = (await machine.entries()).flatMap((entry) =>
-    entry.kind === 'intent' && entry.target === 'b' ? [entry.taskId] : [],
+    entry.kind === 'intent' && entry.stepId === 'stop' && entry.target === 'b' ? [entry.taskId] : [],
   )
-  expect(ids.slice(0, 3)).toEqual(['stop_b', 'stop_b', 'stop_b_2'])
+  expect(new Set(ids).size).toBe(3)
 })
 
 test('an operation that does not know how it ended leaves its task in doubt', async () => {
