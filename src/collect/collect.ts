@@ -5,66 +5,13 @@ import { cached } from '../base/cached.ts'
 import { compiled } from '../base/compiled.ts'
 import { FailedError, MigrateError, messageOf } from '../base/errors.ts'
 import { shellFile } from '../base/shell-file.ts'
-import { guardsFamily } from '../changes/guard/facts.ts'
-import { agentFamily } from '../cluster/cilium/degraded.ts'
-import { etcdFamily, etcdHealthPart } from '../cluster/datastore/facts.ts'
-import { cniFamily } from '../cluster/host/cni.ts'
-import { firewallFamily } from '../cluster/host/firewall.ts'
-import { clockOffsetIn, hostFamily } from '../cluster/host/host.ts'
-import { kernelFamily } from '../cluster/host/kernel.ts'
-import { networkFamily } from '../cluster/host/network.ts'
-import { upkeepFamily } from '../cluster/host/upkeep.ts'
-import { archivesFamily } from '../cluster/k3s/archives.ts'
-import { containerdFamily } from '../cluster/k3s/containerd.ts'
-import { cniDirsPart, k3sFamily } from '../cluster/k3s/facts.ts'
-import { loginsFamily } from '../cluster/k3s/logins.ts'
-import { manifestsFamily } from '../cluster/k3s/manifests.ts'
-import { unitFamily } from '../cluster/k3s/unit.ts'
-import { iptablesPart, netfilterFamily } from '../cluster/netfilter/facts.ts'
-import { containersFamily, imagesFamily, knownSandboxes, sandboxesFamily } from '../cluster/pods/containerd.ts'
-import { endpointsFamily } from '../cluster/policies/endpoints.ts'
+import { clockOffsetIn } from '../cluster/host/host.ts'
+import { knownSandboxes } from '../cluster/pods/containerd.ts'
 import type { Clock } from '../engine/model.ts'
 import type { NodeFacts, NodeFamily, NodePart } from '../model/facts/facts.ts'
-import type { About, Family, Part } from '../model/facts/family.ts'
+import type { About, Part } from '../model/facts/family.ts'
 import { parseSections, type Sections, sectionsScript } from '../model/facts/sections.ts'
-import { handoverFamily } from '../moves/in-place/facts.ts'
-import { interfacesFamily } from '../moves/in-place/interfaces.ts'
-import { movedFamily } from '../moves/in-place/moved-pods.ts'
-import { nodeFactsSchema } from './schema.ts'
-
-const families: { readonly [F in NodeFamily]: Family<Required<NodeFacts>[F]> } = {
-  host: hostFamily,
-  unit: unitFamily,
-  k3s: k3sFamily,
-  etcd: etcdFamily,
-  netfilter: netfilterFamily,
-  network: networkFamily,
-  cni: cniFamily,
-  sandboxes: sandboxesFamily,
-  images: imagesFamily,
-  kernel: kernelFamily,
-  firewall: firewallFamily,
-  upkeep: upkeepFamily,
-  containers: containersFamily,
-  guards: guardsFamily,
-  endpoints: endpointsFamily,
-  handover: handoverFamily,
-  moved: movedFamily,
-  interfaces: interfacesFamily,
-  containerd: containerdFamily,
-  agent: agentFamily,
-  manifests: manifestsFamily,
-  logins: loginsFamily,
-  archives: archivesFamily,
-}
-
-const parts: Readonly<Record<NodePart, Part<NodeFamily>>> = {
-  iptables: iptablesPart,
-  'etcd-health': etcdHealthPart,
-  'cni-dirs': cniDirsPart,
-}
-
-export const isNodePart = (name: string): name is NodePart => Object.hasOwn(parts, name)
+import { families, isNodePart, parts } from './families.ts'
 
 /** Nodes with 20,000 firewall rules and no gzip answer with 8 MiB. */
 const maxOutputBytes = 32 * 1024 ** 2
@@ -103,7 +50,7 @@ function describe(error: unknown): string {
 /** An error gets the names of the node and the family. */
 function checked(name: NodeFamily, about: About, parse: () => unknown): [NodeFamily, unknown] {
   try {
-    return [name, compiled(nodeFactsSchema.shape[name]).parse(parse())]
+    return [name, compiled(families[name].schema).parse(parse())]
   } catch (error) {
     const context = { host: about.node, ...(error instanceof MigrateError ? error.context : {}) }
     throw new FailedError(`${about.node}: facts of ${name}: ${describe(error)}`, context, error)

@@ -16,10 +16,10 @@ import { readStuck } from '../rollback/recovery/stuck/read.ts'
 import { readTraffic } from '../traffic/flows/watcher.ts'
 import { changedIn, probeFamilies } from '../traffic/judge/paths.ts'
 import { readEnded } from '../traffic/probes/ended-pods.ts'
-import { collect, isNodePart } from './collect.ts'
+import { collect } from './collect.ts'
+import { isNodePart, nodeFamilies } from './families.ts'
 import type { OperatorFacts } from './operator.ts'
 import { PassedOn } from './passed-on.ts'
-import { nodeFamilies } from './schema.ts'
 
 const probes = [...probeFamilies, 'paths', 'writes', 'baseline'] as const
 

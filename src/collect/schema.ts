@@ -2,39 +2,17 @@ import { z } from 'zod'
 import { kubeSchema } from '../access/kube/facts.ts'
 import { InputError } from '../base/errors.ts'
 import { untilFirstIssue } from '../base/nesting.ts'
-import { guardsSchema } from '../changes/guard/facts.ts'
 import { balancersSchema } from '../changes/load-balancer/facts.ts'
 import { poolAnswersSchema } from '../changes/load-balancer/pool-answers.ts'
 import { jobImagesSchema } from '../changes/release/job-image.ts'
 import { repositorySchema } from '../changes/release/repository.ts'
-import { agentSchema } from '../cluster/cilium/degraded.ts'
 import { installationSchema } from '../cluster/cilium/installation.ts'
-import { etcdSchema } from '../cluster/datastore/facts.ts'
-import { cniSchema } from '../cluster/host/cni.ts'
-import { firewallSchema } from '../cluster/host/firewall.ts'
-import { hostSchema } from '../cluster/host/host.ts'
-import { kernelSchema } from '../cluster/host/kernel.ts'
-import { networkSchema } from '../cluster/host/network.ts'
-import { upkeepSchema } from '../cluster/host/upkeep.ts'
-import { archivesSchema } from '../cluster/k3s/archives.ts'
-import { containerdSchema } from '../cluster/k3s/containerd.ts'
-import { k3sSchema } from '../cluster/k3s/facts.ts'
-import { loginsSchema } from '../cluster/k3s/logins.ts'
-import { manifestsSchema } from '../cluster/k3s/manifests.ts'
-import { unitSchema } from '../cluster/k3s/unit.ts'
-import { netfilterSchema } from '../cluster/netfilter/facts.ts'
-import { containersSchema, imagesSchema, sandboxesSchema } from '../cluster/pods/containerd.ts'
 import { obstaclesSchema } from '../cluster/pods/obstacles.ts'
-import { endpointsSchema } from '../cluster/policies/endpoints.ts'
 import { chartSchema } from '../cluster/values/chart-facts.ts'
 import { neededSchema } from '../cluster/values/chart-objects.ts'
 import { refuseLaterFormat, refuseOtherKind } from '../engine/formats.ts'
 import { parsedJson } from '../engine/json.ts'
-import type { ClusterFamily, Facts, NodeFacts, NodeFamily } from '../model/facts/facts.ts'
-import { otherKeys } from '../model/facts/facts.ts'
-import { handoverSchema } from '../moves/in-place/facts.ts'
-import { interfacesSchema } from '../moves/in-place/interfaces.ts'
-import { movedSchema } from '../moves/in-place/moved-pods.ts'
+import type { Facts } from '../model/facts/facts.ts'
 import { writesSchema } from '../moves/writes/facts.ts'
 import { moveStartSchema } from '../rollback/drift/move-start.ts'
 import { stuckSchema } from '../rollback/recovery/stuck/facts.ts'
@@ -50,40 +28,8 @@ import {
   trafficPathSchema,
 } from '../traffic/probes/facts.ts'
 import { firewalledPortsSchema } from '../traffic/probes/firewalled-ports.ts'
+import { nodeFactsSchema } from './families.ts'
 import { operatorSchema } from './operator.ts'
-
-/** One node's facts, by family. The compiler compares this schema with NodeFacts. */
-export const nodeFactsSchema = z.object({
-  name: z.string(),
-  address: z.string(),
-  host: hostSchema,
-  unit: unitSchema,
-  k3s: k3sSchema,
-  etcd: etcdSchema,
-  netfilter: netfilterSchema,
-  network: networkSchema,
-  cni: cniSchema,
-  sandboxes: sandboxesSchema,
-  images: imagesSchema,
-  /** This and all that follow are absent in facts of an older version. */
-  kernel: kernelSchema.exactOptional(),
-  firewall: firewallSchema.exactOptional(),
-  upkeep: upkeepSchema.exactOptional(),
-  containers: containersSchema.exactOptional(),
-  guards: guardsSchema.exactOptional(),
-  endpoints: endpointsSchema.exactOptional(),
-  handover: handoverSchema.exactOptional(),
-  moved: movedSchema.exactOptional(),
-  interfaces: interfacesSchema.exactOptional(),
-  containerd: containerdSchema.exactOptional(),
-  agent: agentSchema.exactOptional(),
-  manifests: manifestsSchema.exactOptional(),
-  logins: loginsSchema.exactOptional(),
-  archives: archivesSchema.exactOptional(),
-}) satisfies z.ZodType<NodeFacts>
-
-/** The families that are read on each node. */
-export const nodeFamilies: readonly NodeFamily[] = nodeFactsSchema.keyof().exclude(['name', 'address']).options
 
 /** Everything known about a cluster at one time, as `migrate plan --facts FILE` reads it. */
 export const factsSchema = z.object({
@@ -127,11 +73,6 @@ export const factsSchema = z.object({
   baseline: sinceBaselineSchema.exactOptional(),
   moveStart: z.record(z.string(), moveStartSchema).exactOptional(),
 }) satisfies z.ZodType<Facts>
-
-/** The families that are read once for the whole cluster. */
-export const clusterFamilies: readonly ClusterFamily[] = factsSchema
-  .keyof()
-  .options.filter((key): key is typeof key & ClusterFamily => !otherKeys.some((other) => other === key))
 
 /**
  * Facts from a file.

@@ -2,12 +2,11 @@
 
 import { FailedError } from '../base/errors.ts'
 import { saveOwnersValues } from '../changes/release/real-values.ts'
-import { clusterFamilies } from '../collect/schema.ts'
 import { FindingsError } from '../engine/gate-step.ts'
 import { type Effect, type Finding, isBlocking } from '../engine/model.ts'
 import { type IntentState, isInForce, type RunState } from '../engine/state.ts'
 import { rules } from '../library/rule-steps.ts'
-import type { Facts } from '../model/facts/facts.ts'
+import { clusterFamilies, type Facts } from '../model/facts/facts.ts'
 import { isAbout, judge, readsOf, rulesFor } from '../model/rules/judge.ts'
 import type { Rule, Situation } from '../model/rules/rule.ts'
 import { findingsOf } from '../model/steps/finding.ts'

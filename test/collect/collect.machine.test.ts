@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, test, vi } from 'vitest'
 import { collect, collectScript } from '../../src/collect/collect.ts'
-import { nodeFamilies } from '../../src/collect/schema.ts'
+import { nodeFamilies } from '../../src/collect/families.ts'
 import type { NodeFacts } from '../../src/model/facts/facts.ts'
 import { parseSections } from '../../src/model/facts/sections.ts'
 import { machine } from './machine.ts'

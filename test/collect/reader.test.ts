@@ -5,9 +5,11 @@ import { HostKeyError } from '../../src/access/ssh/errors.ts'
 import type { Command, Node, Nodes } from '../../src/access/ssh/node.ts'
 import { InputError } from '../../src/base/errors.ts'
 import { linkKinds } from '../../src/cluster/host/network.ts'
+import { nodeFamilies } from '../../src/collect/families.ts'
 import { factsReader } from '../../src/collect/reader.ts'
-import { clusterFamilies, factsSchema, nodeFamilies } from '../../src/collect/schema.ts'
+import { factsSchema } from '../../src/collect/schema.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
+import { clusterFamilies } from '../../src/model/facts/facts.ts'
 import { type Frame, framed } from './sections.ts'
 
 /** As text, so that they can be added up. */

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { textOf } from '../../src/access/ssh/text.ts'
-import { nodeFactsSchema } from '../../src/collect/schema.ts'
+import { nodeFactsSchema } from '../../src/collect/families.ts'
 import { hostile } from './support/cases.ts'
 import { hostileText } from './support/hostile-text.ts'
 import { framed, readAnswer, recorded, recordedSections } from './support/node-answer.ts'

@@ -5,7 +5,8 @@ import { fileURLToPath } from 'node:url'
 import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import manifest from '../../package.json' with { type: 'json' }
 import { mustRun, run } from '../../src/base/program.ts'
-import { clusterFamilies, nodeFamilies } from '../../src/collect/schema.ts'
+import { nodeFamilies } from '../../src/collect/families.ts'
+import { clusterFamilies } from '../../src/model/facts/facts.ts'
 
 const cwd = fileURLToPath(new URL('../..', import.meta.url))
 beforeAll(() => mustRun(['npm', 'run', 'build'], { cwd }).then(() => {}), 60_000)

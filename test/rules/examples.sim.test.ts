@@ -1,8 +1,10 @@
 /** Every example of every rule. To run those of one rule: -t ITS-ID */
 import { describe, expect, test } from 'vitest'
-import { clusterFamilies, factsSchema, nodeFamilies } from '../../src/collect/schema.ts'
+import { nodeFamilies } from '../../src/collect/families.ts'
+import { factsSchema } from '../../src/collect/schema.ts'
 import { isBlocking } from '../../src/engine/model.ts'
 import { rules } from '../../src/library/rule-steps.ts'
+import { clusterFamilies } from '../../src/model/facts/facts.ts'
 import { judge, readsOf, rulesFor } from '../../src/model/rules/judge.ts'
 import { edited } from './edit.ts'
 import { scenes } from './scenes.ts'

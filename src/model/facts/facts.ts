@@ -35,34 +35,11 @@ export interface Facts {
 
 /** The names of the families that are read on each node. */
 export type NodeFamily = Exclude<keyof NodeFacts, 'name' | 'address'>
-/** The keys of the facts that are no `ClusterFamily`. */
-export const otherKeys = [
-  'format',
-  'cluster',
-  'readAt',
-  'nodes',
-  'silent',
-  'unprobed',
-  'hasPool',
-  'accepted',
-  'answers',
-  'answersFor',
-  'ended',
-  'chart',
-  'repository',
-  'poolAnswers',
-  'formerFlows',
-  'jobImages',
-  'flows',
-  'traffic',
-  'judgedFlows',
-  'newPods',
-  'worked',
-  'baseline',
-  'moveStart',
-] as const
-/** The names of the families that are read once for the whole cluster. */
-export type ClusterFamily = Exclude<keyof Facts, (typeof otherKeys)[number]>
+const listedFamilies = ['kube', 'obstacles', 'stuck', 'needed', 'installation', 'balancers'] as const
+const triedFamilies = ['reachability', 'paths', 'entrances', 'doors', 'ways', 'datagrams', 'exits', 'probed'] as const
+/** The families that are read once for the whole cluster. */
+export const clusterFamilies = [...listedFamilies, ...triedFamilies, 'writes', 'operator'] satisfies (keyof Facts)[]
+export type ClusterFamily = (typeof clusterFamilies)[number]
 /** The names of parts of a node's families: of `netfilter`, `etcd` and `k3s`. */
 export type NodePart = 'iptables' | 'etcd-health' | 'cni-dirs'
 /** With `whole-rules`, `netfilter` also has what netfilter/read-iptables.sh otherwise leaves out. */

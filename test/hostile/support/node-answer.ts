@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import type { Node } from '../../../src/access/ssh/node.ts'
 import { collect } from '../../../src/collect/collect.ts'
-import { nodeFamilies } from '../../../src/collect/schema.ts'
+import { nodeFamilies } from '../../../src/collect/families.ts'
 import { framed as framedAnswer } from '../../collect/sections.ts'
 
 /** What a K3s server said to the script that asks for everything (collect/collect.machine.test.ts has the server). */

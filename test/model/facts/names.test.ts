@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { k3sFlags } from '../../../src/cluster/k3s/flags.ts'
-import { factsSchema, nodeFactsSchema } from '../../../src/collect/schema.ts'
+import { nodeFactsSchema } from '../../../src/collect/families.ts'
+import { factsSchema } from '../../../src/collect/schema.ts'
 import { k3sStopped } from '../../../src/moves/k3s-restart/stop-start-restart.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
