@@ -1,37 +1,17 @@
 import type { LockOwner } from '../engine/lock.ts'
 import { nextCommands } from '../engine/next-commands.ts'
 import type { RunSummary } from '../engine/run-store.ts'
-import { hasNoChanges, type RunState } from '../engine/state.ts'
+import { hasNoChanges } from '../engine/state.ts'
 import { standing } from '../report/status-text.ts'
 
 /** What `migrate status --json` prints. */
-export interface Status {
-  kind: 'status'
-  cluster: string
-  lock: LockOwner | null
-  /** The newest first. */
-  runs: RunStatus[]
-}
+export type Status = ReturnType<typeof statusOf>
 
-interface RunStatus
-  extends Pick<
-    RunState,
-    'planId' | 'startedAt' | 'changedAt' | 'checkpoints' | 'notes' | 'direction' | 'finished' | 'stopped'
-  > {
-  runId: string
-  dir: string
-  /** A change of this run is in force, or may be. */
-  hasChanges: boolean
-  /** `resume`, `rollback`, or `rollback --to` with a step or with `before-RUN`. */
-  next: string[]
-  /** Where the run stands, for people. */
-  stands: string
-}
-
-export const statusOf = (cluster: string, runs: readonly RunSummary[], lock: LockOwner | null): Status => ({
-  kind: 'status',
+export const statusOf = (cluster: string, runs: readonly RunSummary[], lock: LockOwner | null) => ({
+  kind: 'status' as const,
   cluster,
   lock,
+  /** The newest first. */
   runs: runs.map(({ runId, dir, state }) => ({
     runId,
     dir,
@@ -43,8 +23,11 @@ export const statusOf = (cluster: string, runs: readonly RunSummary[], lock: Loc
     direction: state.direction,
     finished: state.finished,
     stopped: state.stopped,
+    /** A change of this run is in force, or may be. */
     hasChanges: !hasNoChanges(state),
+    /** `resume`, `rollback`, or `rollback --to` with a step or with `before-RUN`. */
     next: nextCommands(state).map((command) => command.replace('migrate ', '')),
+    /** Where the run stands, for people. */
     stands: standing(state),
   })),
 })

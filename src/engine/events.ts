@@ -1,6 +1,6 @@
 /** What happens in a run, in order. Plain data: `--json` prints one event a line. The run does not depend on who listens. */
 import { z } from 'zod'
-import type { Difference } from './json.ts'
+import type { DeepReadonly, Difference } from './json.ts'
 import type { Finding, Plan, PlannedStep, Target } from './model.ts'
 import { printedFindingSchema } from './records.ts'
 
@@ -99,8 +99,10 @@ export const eventBodies = {
 }
 
 type Bodies = typeof eventBodies
+/** For zod, an empty shape allows no key beside it. */
+type Body<Shape extends z.ZodRawShape> = keyof Shape extends never ? unknown : z.output<z.ZodObject<Shape>>
 export type PrintedEvent = {
-  [Kind in keyof Bodies]: z.output<z.ZodObject<{ kind: z.ZodLiteral<Kind> } & Bodies[Kind]>>
+  [Kind in keyof Bodies]: { kind: Kind } & Body<Bodies[Kind]>
 }[keyof Bodies]
 
 /** These have more than is printed. */
@@ -111,8 +113,6 @@ type WholeEvent =
   | { kind: 'drift'; stepId: string; target: Target; moved: readonly Difference[] }
   | { kind: 'gate-waiting'; stepId: string; remainingMs: number; findings: readonly Finding[] }
   | { kind: 'gate-passed'; stepId: string; findings: readonly Finding[] }
-
-type DeepReadonly<T> = { readonly [Key in keyof T]: DeepReadonly<T[Key]> }
 
 export type EngineEvent = WholeEvent | DeepReadonly<Exclude<PrintedEvent, { kind: WholeEvent['kind'] }>>
 export type Emit = (event: EngineEvent) => void

@@ -4,6 +4,8 @@ import { z } from 'zod'
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [key: string]: Json }
 
+export type DeepReadonly<T> = { readonly [Key in keyof T]: DeepReadonly<T[Key]> }
+
 /**
  * Any value that JSON.parse has returned. Only its absence is wrong. zod's own schema checks every value inside, which takes longer
  * than everything else about a journal.

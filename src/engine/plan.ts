@@ -1,6 +1,6 @@
 /** What plans and journals store of a step and of a finding. The types follow from these schemas. */
 import { z } from 'zod'
-import { parsedJson } from './json.ts'
+import { type DeepReadonly, parsedJson } from './json.ts'
 
 export const sha256Schema = z.string().regex(/^[0-9a-f]{64}$/, 'expected a SHA-256 digest in hex')
 
@@ -42,28 +42,22 @@ export const findingSchema = z.strictObject({
   inProgress: z.string().exactOptional(),
 })
 
-export interface FileDiff {
+export type FileDiff = z.infer<typeof diffSchema>
+const diffSchema = z.strictObject({
   /** What is compared: a path, `iptables filter`, an object's name. */
-  subject: string
+  subject: z.string(),
   /** Text before and after; null: does not exist. Secrets are masked. */
-  before: string | null
-  after: string | null
-}
+  before: z.string().nullable(),
+  after: z.string().nullable(),
+})
 
 /** What the operator reads about one change. */
-export interface Rendering {
+export type Rendering = DeepReadonly<z.infer<typeof renderingSchema>>
+const renderingSchema = z.strictObject({
   /** One line, imperative: "delete 312 kube-router rules in filter (nft)". */
-  summary: string
-  diffs?: readonly FileDiff[]
-  /** Further details, one line each. */
-  notes?: readonly string[]
-}
-
-const renderingSchema: z.ZodType<Rendering> = z.strictObject({
   summary: z.string(),
-  diffs: z
-    .array(z.strictObject({ subject: z.string(), before: z.string().nullable(), after: z.string().nullable() }))
-    .exactOptional(),
+  diffs: z.array(diffSchema).exactOptional(),
+  /** Further details, one line each. */
   notes: z.array(z.string()).exactOptional(),
 })
 
@@ -73,7 +67,7 @@ const taskSchema = z.strictObject({
   target: z.string(),
   change: changeSchema,
   fingerprint: parsedJson,
-  rendering: renderingSchema,
+  rendering: renderingSchema as z.ZodType<Rendering>,
 })
 
 /** An outage between two records of the journal. It begins with this step's intent for its `targets`th target. */

@@ -3,28 +3,13 @@ import { chmod, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { InputError, messageOf } from '../base/errors.ts'
 import { ignoreInGit, makeFolder, writeDurably } from './durable-file.ts'
-import { type JournalStore, journalFile, readJournal } from './journal.ts'
+import { journalFile, readJournal } from './journal.ts'
 import { sha256 } from './json.ts'
 import { amongOthers } from './next-commands.ts'
 import { refuseOthers } from './own-file.ts'
 import { type PlanFile, readPlanFile, writePlanFile } from './plan-file.ts'
 import type { RecordFiles } from './session.ts'
-import type { RunState } from './state.ts'
-import { foldState } from './state.ts'
-
-/** One run's folder: `runs/<id>/`. */
-export interface RunFiles {
-  readonly runId: string
-  readonly dir: string
-  /** `backups/`, with a folder for each node. */
-  readonly backupsDir: string
-  /** `log/` */
-  readonly logDir: string
-  readonly journal: JournalStore
-  readonly records: RecordFiles
-  /** The plan that this run executes (`plan.json`). */
-  plan(): Promise<PlanFile>
-}
+import { foldState, type RunState } from './state.ts'
 
 export interface RunSummary {
   runId: string
@@ -33,23 +18,10 @@ export interface RunSummary {
 }
 
 /** `.migrate/<cluster>/`: folders 0700, files 0600. It is refused when other users can write to it. */
-export interface RunStore {
-  readonly root: string
-  /** Path of the local lock. */
-  readonly lockFile: string
-  /** Writes `plans/<plan id>.json` and returns its path. */
-  savePlan(content: PlanFile): Promise<string>
-  /** @throws InputError when the run exists */
-  createRun(runId: string, content: PlanFile): Promise<RunFiles>
-  /** @throws InputError with the ids of all runs, when there is no such run */
-  openRun(runId: string): Promise<RunFiles>
-  /** Runs that have started, the newest first. */
-  runs(): Promise<readonly RunSummary[]>
-  /** The newest run that can be resumed. */
-  newestUnfinished(): Promise<RunSummary | null>
-  /** Sets `isSuperseded` until the run's journal grows. A call that is refused leaves no run that would show it. */
-  supersede(run: RunSummary): Promise<void>
-}
+export type RunStore = Awaited<ReturnType<typeof openRunStore>>
+
+/** One run's folder: `runs/<id>/`. */
+export type RunFiles = Awaited<ReturnType<typeof runFiles>>
 
 /** Has the time of the journal's last record. */
 const markIn = (dir: string): string => join(dir, 'superseded')
@@ -58,7 +30,7 @@ const isMarked = (dir: string, { changedAt }: RunState): boolean =>
   existsSync(markIn(dir)) && readFileSync(markIn(dir), 'utf8').trim() === changedAt
 
 /** Opens `<stateDir>/<cluster>/`, and creates it when it is missing. */
-export async function openRunStore(stateDir: string, cluster: string): Promise<RunStore> {
+export async function openRunStore(stateDir: string, cluster: string) {
   const root = join(stateDir, checkName('cluster', cluster))
   const runsDir = join(root, 'runs')
   const plansDir = join(root, 'plans')
@@ -66,6 +38,7 @@ export async function openRunStore(stateDir: string, cluster: string): Promise<R
   for (const folder of [root, runsDir, plansDir]) await ownFolder(folder)
   await ignoreInGit(root)
 
+  /** @throws InputError with the ids of all runs, when there is no such run */
   const openRun = async (runId: string): Promise<RunFiles> => {
     const dir = join(runsDir, checkName('run', runId))
     if (!existsSync(dir)) {
@@ -76,6 +49,7 @@ export async function openRunStore(stateDir: string, cluster: string): Promise<R
     return runFiles(runId, dir)
   }
 
+  /** Runs that have started, the newest first. */
   const runs = async (): Promise<readonly RunSummary[]> => {
     const found: RunSummary[] = []
     for (const runId of await readdir(runsDir)) {
@@ -96,12 +70,14 @@ export async function openRunStore(stateDir: string, cluster: string): Promise<R
   return {
     root,
     lockFile: join(root, 'lock'),
-    async savePlan(content) {
+    /** Writes `plans/<plan id>.json` and returns its path. */
+    async savePlan(content: PlanFile) {
       const path = join(plansDir, `${checkName('plan', content.plan.id)}.json`)
       await writePlanFile(path, content)
       return path
     },
-    async createRun(runId, content) {
+    /** @throws InputError when the run exists */
+    async createRun(runId: string, content: PlanFile) {
       const dir = join(runsDir, checkName('run', runId))
       if (existsSync(dir)) throw new InputError(`run ${runId} already exists: ${dir}`)
       await makeFolder(dir)
@@ -111,12 +87,14 @@ export async function openRunStore(stateDir: string, cluster: string): Promise<R
     },
     openRun,
     runs,
+    /** The newest run that can be resumed. */
     newestUnfinished: async () => (await runs()).find(({ state }) => state.next.includes('resume')) ?? null,
-    supersede: ({ dir, state }) => writeDurably(markIn(dir), `${state.changedAt}\n`),
+    /** Sets `isSuperseded` until the run's journal grows. A call that is refused leaves no run that would show it. */
+    supersede: ({ dir, state }: RunSummary) => writeDurably(markIn(dir), `${state.changedAt}\n`),
   }
 }
 
-async function runFiles(runId: string, dir: string): Promise<RunFiles> {
+async function runFiles(runId: string, dir: string) {
   const backupsDir = join(dir, 'backups')
   const logDir = join(dir, 'log')
   const recordsDir = join(dir, 'records')
@@ -124,10 +102,12 @@ async function runFiles(runId: string, dir: string): Promise<RunFiles> {
   return {
     runId,
     dir,
+    /** With a folder for each node. */
     backupsDir,
     logDir,
     journal: journalFile(join(dir, 'journal.jsonl')),
     records: recordFiles(dir),
+    /** The plan that this run executes. */
     plan: () => readPlanFile(join(dir, 'plan.json')),
   }
 }

@@ -33,7 +33,7 @@ interface StepState {
 }
 
 /** What a task recorded with TaskContext.note. */
-interface Note {
+export interface Note {
   /** ISO time. */
   time: string
   stepId: string

@@ -38,15 +38,8 @@ export function runbookOf(name: string, inventory: Inventory, begun?: Plan): Eng
   })
 }
 
-/** A runbook for a new plan. */
-export interface Chosen {
-  runbook: EngineRunbook
-  /** Absent for a built-in runbook. */
-  own?: RunbookFile | undefined
-}
-
 /** @param named a built-in runbook or a file. Without it: the inventory's, or the default */
-export async function chooseRunbook(named: string | undefined, inventory: Inventory): Promise<Chosen> {
+export async function chooseRunbook(named: string | undefined, inventory: Inventory) {
   const name = named ?? inventory.runbook ?? defaultRunbookOf(inventory)
   refuseOtherRange(name, inventory)
   if (!isRunbookFile(name)) return { runbook: runbookOf(name, inventory) }

@@ -16,18 +16,16 @@ import type { Clock, FactsReader } from '../engine/model.ts'
 import type { Interrupts, Operator } from '../engine/operator.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
 import { openRunStore, type RunFiles } from '../engine/run-store.ts'
-import type { RunContext } from '../engine/session.ts'
 import { storedBaseline } from '../evidence/baseline/baselines.ts'
 import { storedFlows } from '../evidence/baseline/flows.ts'
 import { outageProbe } from '../evidence/outages/outage-probe.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { fileBackups } from '../model/steps/backups.ts'
-import type { World } from '../model/steps/world.ts'
 import { keepFlows } from './flows.ts'
 import { helmsOf, lostChartOf } from './kept-download.ts'
 import { lockOptions, useLocks } from './locks.ts'
-import { clusterReader, lockPlaces, openRun } from './open-run.ts'
+import { type Context, clusterReader, lockPlaces, openRun } from './open-run.ts'
 import { refuseOtherInventory } from './plan-check.ts'
 import { probeFolder } from './probe-folder.ts'
 import type { RunbookFile } from './runbook-file.ts'
@@ -148,16 +146,19 @@ export interface Driving {
 }
 
 interface ConnectedRun extends AsyncDisposable {
-  readonly context: RunContext<Facts, World>
+  readonly context: Context
 }
 
-interface RunToConnect {
+export interface RunToConnect {
   inventory: Inventory
   run: RunFiles
   file: PlanFile
   own?: RunbookFile | undefined
-  succession?: { succeeds?: string; idOnNodes?: string } | undefined
+  /** Of a run that has taken another over. */
+  succession?: { succeeds?: string; idOnNodes?: string }
+  /** The later runs that its rollback undoes too, the oldest first. */
   later?: readonly RunToConnect[]
+  /** Whether `rollback --to flannel` could be offered, should its rollback fall short. */
   offersFlannel?: boolean
 }
 
@@ -165,19 +166,10 @@ interface RunToConnect {
  * Opens a run with real connections and files.
  * @throws InputError when the plan was made for another cluster or inventory
  */
-export async function connectRun(
-  {
-    inventory,
-    run,
-    file: { plan, facts },
-    own,
-    succession: { succeeds, idOnNodes } = {},
-    later = [],
-    offersFlannel,
-  }: RunToConnect,
-  person: Person,
-  outside: Driving,
-): Promise<ConnectedRun> {
+export async function connectRun(job: RunToConnect, person: Person, outside: Driving): Promise<ConnectedRun> {
+  const { inventory, run, own, later = [], offersFlannel } = job
+  const { plan, facts } = job.file
+  const { succeeds, idOnNodes } = job.succession ?? {}
   const { breakNonce, ...driving } = outside
   refuseOtherInventory(plan, inventory)
   const fix = 'Use the version of migrate that made the plan, or make a new plan: migrate plan'

@@ -13,13 +13,10 @@ import { isBlocking, type Plan } from '../engine/model.ts'
 import { lastInForce, rollbackCommand, rollbackTowards, toListCheckpoints } from '../engine/next-commands.ts'
 import { rollback, rollbackSteps } from '../engine/rollback.ts'
 import { openRunStore, type RunStore } from '../engine/run-store.ts'
-import type { RunContext } from '../engine/session.ts'
 import type { RunState } from '../engine/state.ts'
 import type { RollbackStep } from '../engine/undo.ts'
 import type { OpenedInventory } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import type { Facts } from '../model/facts/facts.ts'
-import type { World } from '../model/steps/world.ts'
 import { isInPlace, stepNamed } from '../moves/checkpoints.ts'
 import { stageAtRest } from '../moves/stages/failed.ts'
 import { keepCopy } from './chosen-runbook.ts'
@@ -29,6 +26,7 @@ import { hasOtherValues } from './inventory-edits.ts'
 import { helmsOf, keepDownload } from './kept-download.ts'
 import { chartOfRun, keepFiles } from './kept-files.ts'
 import { buildFor, buildForRollback } from './needed-builds.ts'
+import type { Context } from './open-run.ts'
 import { continuedPlan } from './plan-check.ts'
 import { type Planned, timeId } from './planning.ts'
 import { placeOf } from './rollback-inventory.ts'
@@ -39,11 +37,8 @@ import { resumeMove } from './take-over-plan.ts'
 export interface Job extends Omit<RunToGoOn, 'state' | 'begin'> {
   /** The step after which it stops. */
   until?: string | undefined
-  /** The later runs that its rollback undoes too, the oldest first. */
   later?: readonly RunToGoOn[]
-  /** Whether `rollback --to flannel` could be offered, should its rollback fall short. */
-  offersFlannel?: boolean
-  work(context: RunContext<Facts, World>, person: Person): Promise<RunEnd>
+  work(context: Context, person: Person): Promise<RunEnd>
 }
 
 export const storeOf = ({ stateDir, cluster }: Pick<Inventory, 'stateDir' | 'cluster'>): Promise<RunStore> =>

@@ -2,8 +2,7 @@ import type { KubeApi } from '../access/kube/api.ts'
 import { leaseLock } from '../access/kube/lease-lock.ts'
 import type { Nodes } from '../access/ssh/node.ts'
 import { nodeLock } from '../access/ssh/node-lock.ts'
-import type { Connect } from '../access/tcp.ts'
-import { tryTcp } from '../access/tcp.ts'
+import { type Connect, tryTcp } from '../access/tcp.ts'
 import { nullIfFailed } from '../base/errors.ts'
 import { guardMsOf, networkGuards } from '../changes/guard/network-guards.ts'
 import { isInTrial, isMigrated } from '../cluster/cilium/standing.ts'
@@ -142,7 +141,7 @@ export function lockPlaces(
   ]
 }
 
-type Context = RunContext<Facts, World>
+export type Context = RunContext<Facts, World>
 
 /** What differs between a real run and a simulated one. */
 interface RunParts
@@ -221,28 +220,14 @@ export function looking(reader: FactsReader<Facts>, planned: Facts, { nodes }: P
 
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
-  const {
-    inventory: written,
-    nodes,
-    kube,
-    clock,
-    backups,
-    locks,
-    probe,
-    own,
-    lostChart,
-    offersFlannel,
-    journalToRead,
-    keepFlows,
-    ...rest
-  } = parts
+  const { inventory: written, nodes, kube, clock, backups, locks, probe, own, lostChart, offersFlannel } = parts
   // The harms to which the operator agrees in a rollback count for this command.
   const inventory = { ...written, accept: [...written.accept] }
-  const entries = () => readJournal(journalToRead())
+  const entries = () => readJournal(parts.journalToRead())
   const runbook = runbookOfRun(parts.plan, inventory, own)
   const asking = askingSteps(runbook, runbook.parseParams(parts.plan.params), parts.initialFacts)
   const reader = withAnswers(
-    checking(parts.reader, { inventory, facts: parts.initialFacts, entries, backups, keepFlows }),
+    checking(parts.reader, { ...parts, inventory, facts: parts.initialFacts, entries }),
     parts,
     asking,
   )
@@ -279,7 +264,7 @@ export function openRun(parts: RunParts): Context {
     ...(lostChart && { lostChart }),
   }
   return {
-    ...rest,
+    ...parts,
     records,
     // A runbook for an incident waits for nobody. It has its checks where it names them.
     ...(!runbook.unsettled && {
@@ -316,7 +301,6 @@ export function openRun(parts: RunParts): Context {
     }),
     runbook,
     reader,
-    clock,
     world,
     lastCheck: (task) => lastCheck(world, task),
     inProgress: { reads: inProgressReads, find: clusterInProgress },

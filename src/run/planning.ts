@@ -15,7 +15,7 @@ import { plan as makePlan } from '../engine/planner.ts'
 import { valuesRunbook } from '../inventory/runbook-name.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { familyOf, readAgain, withAnswers } from '../library/answers.ts'
-import { askingSteps } from '../library/for-engine.ts'
+import { askingSteps, type EngineRunbook } from '../library/for-engine.ts'
 import { flagOf } from '../library/options.ts'
 import { rules } from '../library/rule-steps.ts'
 import type { Access } from '../library/target.ts'
@@ -23,13 +23,16 @@ import type { Facts, FamilyName } from '../model/facts/facts.ts'
 import { atStart, isAbout, readsOf } from '../model/rules/judge.ts'
 import type { PlanningContext } from '../model/steps/declare.ts'
 import { isMoved } from '../moves/stages/as-run.ts'
-import { type Chosen, chooseRunbook, fileOfPlan, runbookOf } from './chosen-runbook.ts'
+import { chooseRunbook, fileOfPlan, runbookOf } from './chosen-runbook.ts'
 import type { Connections, Person } from './connections.ts'
 import { inventoryDigest, planAgain } from './plan-check.ts'
 import { type RunbookFile, sourceOf } from './runbook-file.ts'
 
 /** A runbook, and its options with their defaults. */
-export interface Choice extends Chosen {
+export interface Choice {
+  runbook: EngineRunbook
+  /** Absent for a built-in runbook. */
+  own?: RunbookFile | undefined
   options: unknown
   /** The person has named neither a runbook nor an option. */
   isDefault?: boolean

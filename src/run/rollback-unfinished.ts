@@ -1,30 +1,18 @@
 /** For the commands that only read. While a rollback is unfinished, the cluster is between two states, and only that rollback helps. */
 
 import { joinedPlan, joinedState } from '../engine/joined-runs.ts'
-import type { Plan } from '../engine/model.ts'
 import { rollbackTowards } from '../engine/next-commands.ts'
 import type { RunStore } from '../engine/run-store.ts'
-import type { RunState } from '../engine/state.ts'
-import type { Facts } from '../model/facts/facts.ts'
-import type { Goal } from '../rollback/rounds/goal.ts'
 import { outlookOf } from '../rollback/rounds/rounds.ts'
 import { type NodesNow, nodesNow, onlyLooking } from './nodes-now.ts'
 import type { ClusterAccess } from './open-run.ts'
 import { goalOfRun, plannedRun, toFlannel, wayToFlannelIn } from './rollback-runs.ts'
 
-export interface OpenRollback {
-  plan: Plan
-  facts: Facts
-  state: RunState
-  goal: Goal
-  /** The command that continues it. */
-  command: string
-  /** The command that leads to flannel, if the goal keeps the pods on Cilium. */
-  instead?: string
-}
+/** `command` continues it. `instead` leads to flannel, if the goal keeps the pods on Cilium. */
+export type OpenRollback = NonNullable<Awaited<ReturnType<typeof openRollback>>>
 
 /** Contacts no node. null: no rollback that works in rounds is unfinished. */
-export async function openRollback(store: RunStore): Promise<OpenRollback | null> {
+export async function openRollback(store: RunStore) {
   const run = await store.newestUnfinished()
   if (run?.state.direction !== 'rollback') return null
   const taken = (await store.runs()).filter(({ runId }) => run.state.takesAlong.includes(runId))

@@ -6,7 +6,7 @@ import { checkpointName } from '../engine/checkpoint-name.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
 import { rollbackCommand, rollbackTowards } from '../engine/next-commands.ts'
 import type { PlanFile } from '../engine/plan-file.ts'
-import { openRunStore, type RunFiles, type RunStore, type RunSummary } from '../engine/run-store.ts'
+import { openRunStore, type RunFiles, type RunSummary } from '../engine/run-store.ts'
 import type { RunState } from '../engine/state.ts'
 import { type OpenedInventory, packedChart } from '../inventory/load.ts'
 import type { Inventory } from '../inventory/schema.ts'
@@ -15,28 +15,20 @@ import { beforeSwitch, isInPlace, isOnlySwitched, isUnderWay, stepNamed } from '
 import { lacksKeeper } from '../moves/in-place/newcomers.ts'
 import { goalOf } from '../rollback/rounds/goal.ts'
 import { fileOfRun } from './chosen-runbook.ts'
-import type { Person } from './connections.ts'
+import type { Person, RunToConnect } from './connections.ts'
 import { withSpellingsOf } from './earlier-releases/spellings.ts'
 import { changedKeys, isOfNodes, missingNodes, plannedNodes, withPlannedNodes } from './inventory-edits.ts'
 import { inventoryCopyOf, inventoryToGoOn, unlessUnreadable } from './kept-files.ts'
-import { buildForTakeOver } from './needed-builds.ts'
 import { continuedPlan, otherInventory } from './plan-check.ts'
 import { withSettingsOfRun } from './rollback-inventory.ts'
-import type { RunbookFile } from './runbook-file.ts'
-import { goesByRelease, inheritedRun, readTakeOver, type Succession, successionOf } from './take-over.ts'
+import { goesByRelease, inheritedRun, readTakeOver, successionOf } from './take-over.ts'
 import type { TakeOver } from './take-over-plan.ts'
 
-export interface RunToGoOn {
-  inventory: Inventory
-  run: RunFiles
-  file: PlanFile
-  own: RunbookFile | undefined
+export interface RunToGoOn extends Omit<RunToConnect, 'later'> {
   /** As this release carries it on. */
   plan: Plan
   state: RunState
-  /** Of a run that has taken another over. */
-  succession?: Succession
-  /** Only when it does so now: what a person must see first. `isOwn`: this machine has the folder of the run so far. */
+  /** Only when it takes another run over now: what a person must see first. `isOwn`: this machine has the folder of the run so far. */
   takesOver?: TakeOver & { state: RunState; isOwn: boolean }
   begin<Result>(work: () => Promise<Result>): Promise<Result>
 }
@@ -92,7 +84,7 @@ export async function runToGoOn(
   if (mustPlanAgain || (followsNodes && direction === 'forward' && waitsForNewNode(file.plan, state))) {
     const takeOver = await readTakeOver(written, person, store, undoesAll, found)
     if (takeOver !== null && (mustPlanAgain || takeOver.move.newNodes.length > 0))
-      return await takingOver(takeOver, written, person, store, found)
+      return await inheritedRun(store, written, takeOver, person, found)
     if (mustPlanAgain) throw refusal(keys)
   }
   const fitting = isUnedited ? written : withPlannedNodes(written, file)
@@ -165,28 +157,5 @@ export async function fromCluster(
     } = cause.context
     throw new InputError(`${none.message}, and the cluster can't be read: ${cause.message}`, { next }, cause)
   })
-  return takeOver && (await takingOver(takeOver, written, person, store))
-}
-
-async function takingOver(
-  takeOver: TakeOver,
-  written: Inventory,
-  { note }: Person,
-  store: RunStore,
-  earlier?: RunSummary,
-): Promise<RunToGoOn> {
-  const { inventory, plan, facts } = takeOver
-  const { begin, ...run } = await inheritedRun(store, written, takeOver, earlier)
-  return {
-    ...run,
-    inventory,
-    file: { plan, facts },
-    own: undefined,
-    plan,
-    takesOver: { ...takeOver, state: run.state, isOwn: earlier !== undefined },
-    async begin(work) {
-      await buildForTakeOver(facts, note)
-      return await begin(work)
-    },
-  }
+  return takeOver && (await inheritedRun(store, written, takeOver, person))
 }

@@ -14,7 +14,6 @@ import { type RunEnd, resume } from '../engine/execute.ts'
 import type { Plan } from '../engine/model.ts'
 import { plan as makePlan, planStep } from '../engine/planner.ts'
 import { rollback } from '../engine/rollback.ts'
-import type { RunContext } from '../engine/session.ts'
 import type { RunState } from '../engine/state.ts'
 import { chartOfBytes } from '../inventory/load.ts'
 import { inPlaceRunbook } from '../inventory/runbook-name.ts'
@@ -24,7 +23,6 @@ import { fromAnyState } from '../library/for-engine.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { withAccepted } from '../model/steps/finding.ts'
 import { nodesOfRole } from '../model/steps/step.ts'
-import type { World } from '../model/steps/world.ts'
 import { beforeSwitch, catchesUp } from '../moves/checkpoints.ts'
 import { podsAdoptable } from '../moves/in-place/checks.ts'
 import { isIn, placed } from '../rollback/rounds/goal.ts'
@@ -45,6 +43,7 @@ import type { Flows } from '../traffic/flows/facts.ts'
 import type { Connections } from './connections.ts'
 import { progressOfSecondMove } from './earlier-releases/second-move.ts'
 import { runOnCluster } from './look-first.ts'
+import type { Context } from './open-run.ts'
 import { inventoryDigest } from './plan-check.ts'
 import { checkCatchUp } from './rollback-checks.ts'
 
@@ -186,11 +185,7 @@ function rolesOf({ nodes, lifeboat: named, canary }: Inventory, facts: Facts): A
 }
 
 /** As `resume`. If a node has to catch up, all go back to flannel first: it is then prepared and proved as the others were. */
-export async function resumeMove(
-  context: RunContext<Facts, World>,
-  state: RunState,
-  until: string | undefined,
-): Promise<RunEnd> {
+export async function resumeMove(context: Context, state: RunState, until: string | undefined): Promise<RunEnd> {
   if (catchesUp(state)) {
     await checkCatchUp(runOnCluster(context, context.world.inventory), state)
     await rollback(context, beforeSwitch.stepId)

@@ -26,6 +26,7 @@ import { trialStep } from '../moves/checkpoints.ts'
 import { installedSchema } from '../rollback/take-over/installed-settings.ts'
 import { connect, type Person, systemClock } from './connections.ts'
 import { chartCopyIn, chartName, keepFiles } from './kept-files.ts'
+import { buildForTakeOver } from './needed-builds.ts'
 import { timeId } from './planning.ts'
 import { plannedRun } from './rollback-runs.ts'
 import { asFound, planTakeOver, type TakeOver } from './take-over-plan.ts'
@@ -44,7 +45,6 @@ const savedSchema = z.object({
   /** Absent: the run's copy of the chart. */
   repo: z.string().exactOptional(),
 })
-export type Succession = Pick<z.infer<typeof savedSchema>, 'succeeds' | 'idOnNodes'>
 
 /** Reads the cluster, and changes nothing. @param earlier this machine's run of the move */
 export async function readTakeOver(
@@ -72,10 +72,13 @@ export async function readTakeOver(
 export async function inheritedRun(
   store: RunStore,
   written: Inventory,
-  { move, plan, facts, found, inventory, packedChart: chart, asFound, isRollback }: TakeOver,
+  takeOver: TakeOver,
+  { note }: Person,
   earlier?: RunSummary,
 ) {
-  const run = await store.createRun(plan.id, { plan, facts })
+  const { move, plan, facts, found, inventory, packedChart: chart, asFound, isRollback } = takeOver
+  const file = { plan, facts }
+  const run = await store.createRun(plan.id, file)
   const backups = fileBackups(run.backupsDir)
   for (const [node, files] of move.backups) for (const [name, bytes] of files) await backups.put(node, name, bytes)
   if (chart) await backups.put(CLUSTER, chartName, chart)
@@ -97,20 +100,20 @@ export async function inheritedRun(
   ]
   const operator = `${username}@${hostname()}`
   const bytes = await inheritedJournal({ runId: run.runId, plan, operator, found, records, isRollback }, systemClock)
-  return {
-    run,
-    state: foldState(await readJournal(journalInMemory([bytes]))),
-    succession,
-    /** Writes the journal, and works. Until the run has had the locks, it leaves no journal: the cluster may change without it. */
-    async begin<Result>(work: () => Promise<Result>): Promise<Result> {
-      await writeDurably(run.journal.name, bytes)
-      try {
-        return await work()
-      } finally {
-        if (!(await readJournal(run.journal)).some(({ kind }) => kind === 'resumed')) await rm(run.journal.name)
-      }
-    },
+  const state = foldState(await readJournal(journalInMemory([bytes])))
+
+  /** Writes the journal, and works. Until the run has had the locks, it leaves no journal: the cluster may change without it. */
+  async function begin<Result>(work: () => Promise<Result>): Promise<Result> {
+    await buildForTakeOver(facts, note)
+    await writeDurably(run.journal.name, bytes)
+    try {
+      return await work()
+    } finally {
+      if (!(await readJournal(run.journal)).some(({ kind }) => kind === 'resumed')) await rm(run.journal.name)
+    }
   }
+  const takesOver = { ...takeOver, state, isOwn: earlier !== undefined }
+  return { inventory, run, file, plan, state, succession, takesOver, begin }
 }
 
 /** Only the first machine's journal says how the LoadBalancer addresses moved. */
@@ -151,10 +154,7 @@ function savedOf(run: RunFiles): z.infer<typeof savedSchema> | null {
 export const goesByRelease = (run: RunFiles): boolean => savedOf(run)?.installed !== undefined
 
 /** For a run that continues. null: it has taken no other over. */
-export function successionOf(
-  run: RunFiles,
-  written: Inventory,
-): { succession: Succession; inventory: Inventory } | null {
+export function successionOf(run: RunFiles, written: Inventory) {
   const saved = savedOf(run)
   if (saved === null) return null
   const chart = saved.repo === undefined ? packedChart(chartCopyIn(run.backupsDir)) : { repo: saved.repo }
