@@ -22,9 +22,7 @@ export async function writeDurably(path: string, content: string | Uint8Array): 
   // In a folder of somebody else's, a name that can be foreseen may exist already, as a link or with other rights.
   const temporary = `${path}.${randomUUID()}.tmp`
   try {
-    await using file = await open(temporary, 'wx', 0o600)
-    await file.writeFile(content)
-    await file.sync()
+    await writeFile(temporary, content, { flag: 'wx', mode: 0o600, flush: true })
     await rename(temporary, path)
     await syncFolder(dirname(path))
   } catch (cause) {

@@ -1,7 +1,7 @@
 /** The lock on the operator's machine, and whether the process that holds a lock still runs. */
 import { randomUUID } from 'node:crypto'
 import { readFileSync } from 'node:fs'
-import { link, open, readFile, readlink, rm } from 'node:fs/promises'
+import { link, readFile, readlink, rm, writeFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { dirname } from 'node:path'
 import { hasErrno, InputError, nullIfMissing, unlessThrown } from '../base/errors.ts'
@@ -19,11 +19,7 @@ export function localLock(path: string): LockPlace {
     inspect,
     async acquire(owner) {
       const draft = `${path}.${randomUUID()}`
-      {
-        await using file = await open(draft, 'wx', 0o600)
-        await file.writeFile(`${JSON.stringify(owner)}\n`)
-        await file.sync()
-      }
+      await writeFile(draft, `${JSON.stringify(owner)}\n`, { flag: 'wx', mode: 0o600, flush: true })
       try {
         // Like O_EXCL, link fails when the name exists.
         await link(draft, path)

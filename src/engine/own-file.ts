@@ -5,6 +5,7 @@
 import type { Stats } from 'node:fs'
 import { open, stat } from 'node:fs/promises'
 import { InputError } from '../base/errors.ts'
+import { readSaved } from '../base/files/read.ts'
 
 /** The operator, root, and who called sudo. */
 function isTrusted(uid: number): boolean {
@@ -46,4 +47,22 @@ export async function readOwnFile(path: string): Promise<Buffer> {
   await using file = await open(path)
   refuseOthers(path, await file.stat())
   return await file.readFile()
+}
+
+/**
+ * Reads and parses a file that migrate has saved.
+ * @param says what is wrong, if the system refuses the file or `parse` throws
+ * @throws InputError
+ */
+export function readOwnSaved<T>(
+  path: string,
+  parse: (bytes: Buffer) => T,
+  says: (cause: unknown) => string,
+  next: string,
+): T {
+  try {
+    return parse(readSaved(path, refuseOthers))
+  } catch (cause) {
+    throw cause instanceof InputError ? cause : new InputError(says(cause), { next }, cause)
+  }
 }

@@ -1,13 +1,12 @@
 import { z } from 'zod'
 import { InputError, messageOf } from '../base/errors.ts'
-import { readSaved } from '../base/files/read.ts'
 import { textOf } from '../base/files/text.ts'
 import { parseJson, untilFirstIssue } from '../base/nesting.ts'
 import { writeDurably } from './durable-file.ts'
 import { isLaterRelease, ofLaterRelease, refuseLaterFormat, refuseOtherKind } from './formats.ts'
 import { digestOf, parsedJson, sha256 } from './json.ts'
 import type { Plan } from './model.ts'
-import { refuseOthers } from './own-file.ts'
+import { readOwnSaved } from './own-file.ts'
 import { planSchema, sha256Schema } from './plan.ts'
 
 /** A plan with the facts that it was made from: everything that a run needs. */
@@ -29,18 +28,8 @@ export async function writePlanFile(path: string, content: PlanFile): Promise<vo
  * @throws InputError when the file is missing, can be changed by other users, is not a plan, or its text was changed
  */
 export async function readPlanFile(path: string): Promise<PlanFile> {
-  let bytes: Uint8Array
-  try {
-    bytes = readSaved(path, refuseOthers)
-  } catch (cause) {
-    if (cause instanceof InputError) throw cause
-    throw new InputError(
-      `${path} cannot be read: ${messageOf(cause)}`,
-      { next: `Make a new plan: migrate plan -o ${path}` },
-      cause,
-    )
-  }
-  return parsePlanFile(path, bytes)
+  const says = (cause: unknown) => `${path} cannot be read: ${messageOf(cause)}`
+  return readOwnSaved(path, (bytes) => parsePlanFile(path, bytes), says, `Make a new plan: migrate plan -o ${path}`)
 }
 
 /** The digest covers the whole text, with zeros in place of the digest itself. */

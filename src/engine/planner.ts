@@ -108,6 +108,17 @@ export function planStep<Facts, World>(
   return { planned, after }
 }
 
+/** The facts after these changes. Those of a step that the runbook has lost are passed over. */
+export const withChanges = <Facts, World>(
+  initial: Facts,
+  steps: ReadonlyMap<string, Step<Facts, World>>,
+  changes: readonly { stepId: string; target: Target; change: unknown }[],
+): Facts =>
+  changes.reduce((facts, { stepId, target, change }) => {
+    const step = steps.get(stepId)
+    return step?.kind === 'change' ? step.operation.predict(facts, target, change) : facts
+  }, initial)
+
 /**
  * All steps of a runbook by id.
  * @throws InputError when two steps have the same id, or when an id can't be part of a unit name on a node

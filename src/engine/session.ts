@@ -22,7 +22,7 @@ import {
 } from './model.ts'
 import { nextCommandText, rollbackTowards } from './next-commands.ts'
 import { type Interrupts, type Operator, StoppedError, type WorseError } from './operator.ts'
-import { stepsById } from './planner.ts'
+import { stepsById, withChanges } from './planner.ts'
 import type { Rounds } from './rounds-model.ts'
 import { changesInForce, followState, hasNoChanges, type IntentState, type RunState, takenOverKey } from './state.ts'
 
@@ -355,14 +355,10 @@ export async function lockTargets(session: Session, targets: readonly Target[]):
 
 /** The initial facts, with the run's changes so far predicted. */
 export function factsSoFar(context: RunContext, steps: ReadonlyMap<string, Step>, state: RunState): object {
-  let facts = context.initialFacts
-  for (const stepId of state.steps.keys()) {
-    const step = steps.get(stepId)
-    if (step?.kind !== 'change') continue
-    for (const { outcome, target, change } of changesInForce(state, stepId))
-      if (outcome === 'done') facts = step.operation.predict(facts, target, change)
-  }
-  return facts
+  const made = [...state.steps.keys()].flatMap((id) =>
+    changesInForce(state, id).filter((one) => one.outcome === 'done'),
+  )
+  return withChanges(context.initialFacts, steps, made)
 }
 
 /** The steps that the plan has after this one. undefined: the runbook has lost that step. */

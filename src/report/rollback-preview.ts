@@ -4,13 +4,14 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { checkpointName } from '../engine/checkpoint-name.ts'
 import { laterRunOf } from '../engine/joined-runs.ts'
-import type { Finding, Plan, Target } from '../engine/model.ts'
-import { notUndone, type RunState } from '../engine/state.ts'
+import type { Target } from '../engine/model.ts'
+import { changesInForce } from '../engine/state.ts'
+import { targetsOf } from '../engine/undo.ts'
 import { firstFew } from '../model/steps/finding.ts'
 import { restsInTrial } from '../moves/checkpoints.ts'
 import { targetOf, type Work, wouldHarm } from '../rollback/rounds/decide.ts'
 import { type Goal, isIn, isOwn, isRestart, type Place, type Placed, restartsAgents } from '../rollback/rounds/goal.ts'
-import { deadMembersText, notRestartedText, whatIsBroken, whereThePodsAre } from '../rollback/rounds/in-words.ts'
+import { whatIsWrong, whereThePodsAre } from '../rollback/rounds/in-words.ts'
 import type { Outlook } from '../rollback/rounds/look.ts'
 import { switchedTo } from '../rollback/rounds/observed.ts'
 import { questionsAbout } from '../rollback/rounds/questions.ts'
@@ -19,19 +20,13 @@ import { findingsText } from './findings-text.ts'
 import { roughly } from './plan-summary.ts'
 import { breaksAtSwitch } from './rollback-breaks.ts'
 import { rollbackEffects, undoMs } from './rollback-effects.ts'
-import { undoLines } from './rollback-text.ts'
+import { type Rollback, undoLines } from './rollback-text.ts'
 import { coloursOf, firstSentence, indentedTable, paragraph, type TextOptions } from './table.ts'
 
-export interface Preview {
-  runId: string
-  plan: Plan
-  state: RunState
+export interface Preview extends Rollback {
   goal: Goal
-  /** The id of the checkpoint that is kept. */
-  to: string | null
   /** null: the switch back is too urgent to read the nodes first. */
   outlook: Outlook | null
-  findings: readonly Finding[]
   /** `rollback --to flannel` is possible. */
   offersFlannel: boolean
 }
@@ -48,7 +43,6 @@ const changesNothing = ({ step, round }: Work): boolean =>
   round.nodes.every((node) => switchedTo(round, node) === 'flannel')
 
 function expectedSteps({ goal, state, outlook }: Preview): Expected[] {
-  const open = ({ stepId }: Placed) => [...(state.steps.get(stepId)?.tasks.values() ?? [])].flatMap(notUndone)
   const all = outlook
     ? // What needs every node is left out while one is sick.
       outlook.work
@@ -59,7 +53,7 @@ function expectedSteps({ goal, state, outlook }: Preview): Expected[] {
           targets: needed.filter((task) => !wouldHarm(round, task)).map(targetOf),
         }))
     : partsOf(goal).flatMap(({ steps }) =>
-        steps.map((step) => ({ step, targets: open(step).map(({ target }) => target) })),
+        steps.map((step) => ({ step, targets: targetsOf(changesInForce(state, step.stepId)) })),
       )
   return [...Map.groupBy(all, ({ step }) => step)]
     .map(([step, alike]) => ({ step, targets: [...new Set(alike.flatMap(({ targets }) => targets))] }))
@@ -112,12 +106,10 @@ const usualMs: Partial<Record<Place, number>> = { 'trial-values': 60_000, releas
 const takesMs = ({ step, targets }: Expected): number => usualMs[step.place] ?? undoMs(step, targets)
 
 export function previewText(preview: Preview, { colour, width, verbose }: TextOptions & { verbose: boolean }): string {
-  const { runId, state, goal, to, outlook, findings } = preview
+  const { runId, state, goal, to, outlook, findings = [] } = preview
   const { bold, yellow } = coloursOf(colour)
   const expected = expectedSteps(preview)
-  const broken = outlook
-    ? [...notRestartedText(outlook), ...whatIsBroken(outlook.observed), ...deadMembersText(outlook.observed)]
-    : []
+  const broken = outlook ? whatIsWrong(outlook) : []
   const hurry =
     isUrgent(goal, state) && broken.some((line) => line.includes('not answer'))
       ? [`This check waited only ${duration(urgentLookMs)} for answers, so what did not answer may just be slow`]

@@ -9,11 +9,10 @@ import { outageText, roughly, undoText } from './plan-summary.ts'
 import { type RollbackEffects, rollbackEffects } from './rollback-effects.ts'
 import { coloursOf, indentedTable, paragraph, type TextOptions, wrap } from './table.ts'
 
-interface Rollback {
+export interface Rollback {
   runId: string
   plan: Plan
   state: RunState
-  steps: readonly RollbackStep[]
   /** The id of the checkpoint that is kept. */
   to: string | null
   /** Of its pre-flight. */
@@ -22,7 +21,7 @@ interface Rollback {
 
 /** For a rollback in reverse order: what it interrupts and leaves unprotected, then what it will undo, in its order. */
 export function rollbackText(
-  { runId, plan, state, steps, to, findings = [] }: Rollback,
+  { runId, plan, state, steps, to, findings = [] }: Rollback & { steps: readonly RollbackStep[] },
   { colour, width }: TextOptions,
 ): string {
   const title = visible(`Rollback of run ${runId}${to === null ? '' : ` to ${checkpointName(to)}`}`)

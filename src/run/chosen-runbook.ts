@@ -4,12 +4,11 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { InputError, messageOf } from '../base/errors.ts'
-import { readSaved } from '../base/files/read.ts'
 import { visible } from '../base/visible.ts'
 import { writeDurably } from '../engine/durable-file.ts'
 import { digestOf } from '../engine/json.ts'
 import type { Plan, SourceFile } from '../engine/model.ts'
-import { refuseOthers } from '../engine/own-file.ts'
+import { readOwnSaved } from '../engine/own-file.ts'
 import type { RunFiles } from '../engine/run-store.ts'
 import { isRunbookFile } from '../inventory/runbook-name.ts'
 import type { Inventory } from '../inventory/schema.ts'
@@ -149,14 +148,9 @@ export async function fileOfRun(
 function readCopy(run: RunFiles, plan: Plan): RunbookTexts {
   const path = join(run.dir, copyName)
   const next = `Restore it from a copy, or name the runbook ${entryOf(plan)}: add --runbook FILE`
-  let copy: RunbookTexts
-  try {
-    copy = copySchema.parse(JSON.parse(readSaved(path, refuseOthers).toString()))
-  } catch (cause) {
-    if (cause instanceof InputError) throw cause
-    const why = cause instanceof z.ZodError ? 'it is damaged' : messageOf(cause)
-    throw new InputError(`${path}, the run's copy of its runbook, cannot be read: ${why}`, { next }, cause)
-  }
+  const says = (cause: unknown) =>
+    `${path}, the run's copy of its runbook, cannot be read: ${cause instanceof z.ZodError ? 'it is damaged' : messageOf(cause)}`
+  const copy = readOwnSaved(path, (bytes) => copySchema.parse(JSON.parse(bytes.toString())), says, next)
   if (changedFile(plan.source ?? [], sourceOf(copy)) === undefined) return copy
   throw new InputError(`${path} was changed after it was written`, { next })
 }

@@ -5,7 +5,6 @@ import { z } from 'zod'
 import { FailedError, unlessThrown } from '../base/errors.ts'
 import { readSaved } from '../base/files/read.ts'
 import { isInTrial } from '../cluster/cilium/standing.ts'
-import { parseFacts } from '../collect/schema.ts'
 import { writeDurably } from '../engine/durable-file.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { FactsReader, Finding } from '../engine/model.ts'
@@ -19,6 +18,7 @@ import { judgedNow } from '../moves/flows/held.ts'
 import type { Flows } from '../traffic/flows/facts.ts'
 import { type JudgedFlows, judgedFlowsSchema } from '../traffic/judge/flows.ts'
 import { withLastChange } from './checking.ts'
+import { plannedRun } from './rollback-runs.ts'
 
 const fileOf = ({ dir }: Pick<RunFiles, 'dir'>): string => join(dir, 'flows.json')
 const savedSchema = judgedFlowsSchema.extend({ format: z.literal(1) })
@@ -44,8 +44,7 @@ export async function readFlows(
   const watched = (await store.runs()).find(({ state }) => isWatched(state))
   if (watched === undefined) return null
   const run = await store.openRun(watched.runId)
-  const next = 'Use the version of migrate that made the run.'
-  const facts = parseFacts((await run.plan()).facts, `the facts of run ${run.runId}`, next)
+  const { facts } = await plannedRun(store, watched)
   const now = await reader.read(['kube', 'traffic'], 'all', { ...known, ...(facts.flows && { flows: facts.flows }) })
   mustAnswer(now.kube)
   const judged = judgedNow({ inventory, facts }, withLastChange(await readJournal(run.journal), now))

@@ -76,18 +76,18 @@ export async function admit(
   path: string | undefined,
   until: string | undefined,
 ): Promise<string[]> {
-  const blocking = plan.findings.filter(isBlocking)
-  if (blocking.length > 0) {
-    throw new BlockedError(`plan ${plan.id} is blocked. Nothing was changed:\n${linesOf(blocking).join('\n')}`, {
-      next: 'Fix these findings, and then check again: migrate preflight',
-    })
-  }
+  refuseBlocked(plan, `plan ${plan.id} is blocked`, 'Fix these findings, and then check again: migrate preflight')
   // After the findings: a blocked plan may have only its checks, and so lack the step.
   if (plan.steps.length > 0) lastStep(plan, until)
   refuseUnsaved(inventory, path)
   if (inventory.approvals === undefined || path === undefined) return []
   const { requireApprovals } = await import('./approvals.ts')
   return await requireApprovals(path, plan, inventory.approvals)
+}
+
+function refuseBlocked({ findings }: Plan, what: string, next: string): void {
+  const lines = linesOf(findings.filter(isBlocking))
+  if (lines.length > 0) throw new BlockedError([`${what}. Nothing was changed:`, ...lines].join('\n'), { next })
 }
 
 /** @throws InputError when the inventory demands approvals, and the plan has no file that could be approved */
@@ -197,14 +197,8 @@ function admitTakeOver({ inventory, plan }: Pick<Job, 'inventory' | 'plan'>, ear
         next: `Roll back, and have a new plan approved: ${back}`,
       },
     )
-  const blocking = plan.findings.filter(isBlocking)
-  if (blocking.length > 0)
-    throw new BlockedError(
-      `a new node can't be added to the move. Nothing was changed:\n${linesOf(blocking).join('\n')}`,
-      {
-        next: `Fix these findings, and then run: migrate resume. To roll back instead, run: ${back}`,
-      },
-    )
+  const next = `Fix these findings, and then run: migrate resume. To roll back instead, run: ${back}`
+  refuseBlocked(plan, "a new node can't be added to the move", next)
 }
 
 /** What a rollback needs to know of other runs than its own. @param ids of the later runs that it undoes too */

@@ -2,13 +2,7 @@
 import { unreachable } from '../access/kube/read.ts'
 import type { NodeRow } from '../engine/events.ts'
 import type { Facts, NodeFacts } from '../model/facts/facts.ts'
-import {
-  deadMembersText,
-  nodeRows,
-  notRestartedText,
-  whatIsBroken,
-  whereThePodsAre,
-} from '../rollback/rounds/in-words.ts'
+import { nodeRows, whatIsWrong, whereThePodsAre } from '../rollback/rounds/in-words.ts'
 import { lookout, type Outlook } from '../rollback/rounds/look.ts'
 import { hasSwitched, type Observed } from '../rollback/rounds/observed.ts'
 import { oneTryMs } from '../rollback/rounds/rounds.ts'
@@ -32,12 +26,7 @@ export const onlyLooking = (access: ClusterAccess, known: Facts) => ({
 
 /** @param ofRollback what is left to do on a node that only a rollback repairs */
 export const nodesNow = ({ inventory }: ClusterAccess, outlook: Outlook, ofRollback?: string): NodesNow => ({
-  now: [
-    ...notRestartedText(outlook),
-    ...whatIsBroken(outlook.observed),
-    ...deadMembersText(outlook.observed),
-    whereThePodsAre(outlook.observed),
-  ],
+  now: [...whatIsWrong(outlook), whereThePodsAre(outlook.observed)],
   nodes: nodeRows(
     inventory.nodes.map(({ name }) => name),
     outlook,

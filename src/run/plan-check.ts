@@ -90,18 +90,12 @@ export function planAgain(
     ...rest,
     findings: findings.filter(({ id }) => !acceptable.has(id)),
   })
-  if (differences(asJson(others(plan)), asJson(others(again))).length === 0)
-    throw new InputError(`accept in ${inventory.file} has changed since ${path} was made, or that plan was edited`, {
-      next,
-    })
+  const isOfAccept = differences(asJson(others(plan)), asJson(others(again))).length === 0
   // Nor does it cover maxWaveSize.
-  if (different.every((one) => /^\$\.steps\[\d+\]\.(waves|takesMs|timeoutMs)\b/.test(one.path)))
-    throw new InputError(
-      `maxWaveSize in ${inventory.file} has changed since ${path} was made, or that plan was edited`,
-      {
-        next,
-      },
-    )
+  if (isOfAccept || different.every((one) => /^\$\.steps\[\d+\]\.(waves|takesMs|timeoutMs)\b/.test(one.path))) {
+    const edited = `${isOfAccept ? 'accept' : 'maxWaveSize'} in ${inventory.file}`
+    throw new InputError(`${edited} has changed since ${path} was made, or that plan was edited`, { next })
+  }
   // The digest covers the values, and findings also name the file and its lines.
   const { wanted } = inventory.cilium
   if (wanted !== undefined && different.every((one) => one.path.startsWith('$.findings'))) {

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { createRedactor } from '../access/ssh/secrets.ts'
+import { defined } from '../base/defined.ts'
 import { InputError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { askPool } from '../changes/load-balancer/pool-answers.ts'
@@ -14,8 +15,8 @@ import { type PlanFile, readPlanFile } from '../engine/plan-file.ts'
 import { plan as makePlan } from '../engine/planner.ts'
 import { valuesRunbook } from '../inventory/runbook-name.ts'
 import type { Inventory } from '../inventory/schema.ts'
-import { familyOf, readAgain, withAnswers } from '../library/answers.ts'
-import { askingSteps, type EngineRunbook } from '../library/for-engine.ts'
+import { familyOf, isAsking, readAgain, withAnswers } from '../library/answers.ts'
+import type { EngineRunbook } from '../library/for-engine.ts'
 import { flagOf } from '../library/options.ts'
 import { rules } from '../library/rule-steps.ts'
 import type { Access } from '../library/target.ts'
@@ -85,11 +86,11 @@ function fitting(choice: Choice, facts: Facts, inventory: Inventory): Choice {
 const askerOf = ({ runbook, own, options }: Choice): string =>
   digestOf({ name: runbook.name, source: own === undefined ? null : sourceOf(own), options })
 
-const askedWhenPlanning = ({ runbook, options }: Choice, facts: Facts) =>
-  runbook.finished(facts, options) ? [] : askingSteps(runbook, options, facts).filter((step) => step.question.isPlanned)
-
 const stepsOf = ({ runbook, options }: Choice, facts: Facts) =>
   runbook.finished(facts, options) ? [] : runbook.phases(options, facts).flatMap((phase) => phase.steps)
+
+const askedWhenPlanning = (choice: Choice, facts: Facts) =>
+  stepsOf(choice, facts).flatMap((step) => (isAsking(step) && step.question.isPlanned ? [step] : []))
 
 /**
  * The facts, with what helm says about the values of this plan, if its runbook checks them.
@@ -147,23 +148,14 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
   const [{ flows, baseline }, { writes }, formerFlows, poolAnswers, repository, jobImages] = await Promise.all([
     ofTraffic(),
     readIfAsked('writes'),
-    isOnCilium &&
-      changesRelease &&
-      storedFlows(inventory).then((stored) => stored && withPresentWorkloads(stored, cluster.kube, read.kube)),
-    effects.has('moves-addresses') && askPool(cluster.nodes, read, inventory.cilium),
-    changesRelease && askRepository(cluster.nodes, read, inventory.cilium),
-    operations.includes(imagesPresent.name) && askJobImages(cluster.nodes, read, inventory.cilium),
+    isOnCilium && changesRelease
+      ? storedFlows(inventory).then((stored) => stored && withPresentWorkloads(stored, cluster.kube, read.kube))
+      : undefined,
+    effects.has('moves-addresses') ? askPool(cluster.nodes, read, inventory.cilium) : undefined,
+    changesRelease ? askRepository(cluster.nodes, read, inventory.cilium) : undefined,
+    operations.includes(imagesPresent.name) ? askJobImages(cluster.nodes, read, inventory.cilium) : undefined,
   ])
-  const facts = {
-    ...read,
-    ...(flows && { flows }),
-    ...(formerFlows && { formerFlows }),
-    ...(writes && { writes }),
-    ...(baseline && { baseline }),
-    ...(repository && { repository }),
-    ...(poolAnswers && { poolAnswers }),
-    ...(jobImages && { jobImages }),
-  }
+  const facts = { ...read, ...defined({ flows, formerFlows, writes, baseline, repository, poolAnswers, jobImages }) }
   return await withOwnReads(facts, choice, { ...cluster, inventory, clock: systemClock }, required)
 }
 

@@ -13,6 +13,7 @@ import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { beginOutage, mayStopHalfWay } from '../model/rules/effects.ts'
+import { atStart } from '../model/rules/judge.ts'
 import type { RunChange, Situation } from '../model/rules/rule.ts'
 import { presetIn } from '../model/steps/declare.ts'
 import type { World } from '../model/steps/world.ts'
@@ -40,16 +41,11 @@ export function situationOf(run: PlannedRun, state: RunState, effects: Iterable<
   const intents = [...state.steps.values()].flatMap(({ tasks }) => [...tasks.values()].flatMap((task) => task.intents))
   const made = changesOf(run, intents)
   return {
-    inventory: inventoryWithoutSecrets(run.inventory),
-    facts: run.facts,
-    begun: run.plan,
+    ...atStart({ inventory: inventoryWithoutSecrets(run.inventory), facts: run.facts, begun: run.plan }, [...effects]),
     ...presetIn(run.isJoined ? [] : run.plan.steps.map(({ stepId }) => run.declared(stepId))),
-    effects: new Set(effects),
     allEffects: effectsOf(run, run.plan.steps),
     changes: [...plannedChanges(run.plan.steps), ...made],
     made: hasNoChanges(state) ? [] : made,
-    undone: [],
-    isIncident: false,
     isAtRest: isAtRest(state),
     isFinished: state.finished !== null,
     isJoined: run.isJoined,

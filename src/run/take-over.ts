@@ -5,15 +5,13 @@ import { rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { z } from 'zod'
-import { InputError } from '../base/errors.ts'
-import { readSaved } from '../base/files/read.ts'
 import { userName } from '../base/user.ts'
 import { isOwnDropIn } from '../cluster/k3s/flag-edits.ts'
 import { writeDurably } from '../engine/durable-file.ts'
 import { inheritedJournal, journalInMemory } from '../engine/inherit.ts'
 import { readJournal } from '../engine/journal.ts'
 import { CLUSTER, toDo } from '../engine/model.ts'
-import { refuseOthers } from '../engine/own-file.ts'
+import { readOwnSaved } from '../engine/own-file.ts'
 import type { JournalRecord } from '../engine/records.ts'
 import type { RunFiles, RunStore, RunSummary } from '../engine/run-store.ts'
 import { foldState, type RunState } from '../engine/state.ts'
@@ -136,18 +134,9 @@ async function recordOfBefore(from: RunFiles, { records }: RunState, to: RunFile
 
 function savedOf(run: RunFiles): z.infer<typeof savedSchema> | null {
   if (!existsSync(fileOf(run))) return null
-  try {
-    return savedSchema.parse(JSON.parse(readSaved(fileOf(run), refuseOthers).toString()))
-  } catch (cause) {
-    if (cause instanceof InputError) throw cause
-    throw new InputError(
-      `${fileOf(run)} is damaged`,
-      {
-        next: `Delete the folder ${run.dir}. Then run the command again: it reads the state of the move from the cluster, and takes over`,
-      },
-      cause,
-    )
-  }
+  const next = `Delete the folder ${run.dir}. Then run the command again: it reads the state of the move from the cluster, and takes over`
+  const parse = (bytes: Buffer) => savedSchema.parse(JSON.parse(bytes.toString()))
+  return readOwnSaved(fileOf(run), parse, () => `${fileOf(run)} is damaged`, next)
 }
 
 /** Whether the run has Cilium's settings from the cluster, and not from the inventory. */

@@ -18,6 +18,8 @@ import { openRollback } from './rollback-unfinished.ts'
 /** The name under which a run saves its facts before its first change. */
 const recordName = 'before'
 
+const lastRecorded = async (store: RunStore) => (await store.runs()).find(({ state }) => state.records.has(recordName))
+
 /** @param now sentences about where the nodes stand */
 export const notVerified = (command: string, now: readonly string[] = []): FailedError =>
   new FailedError([...now, 'The rollback is not finished, so verify has compared nothing.'].join('. '), {
@@ -32,7 +34,13 @@ export async function verifyRun(
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
   const rollback = await openRollback(store)
   if (rollback !== null) throw notVerified(rollback.command)
-  const { runId, facts: before } = await recordOf(store)
+  const runId = (await lastRecorded(store))?.runId
+  const before = runId === undefined ? undefined : await recordIn(store, runId)
+  if (runId === undefined || before === undefined) {
+    const why = `no baseline, and no run in ${store.root} that recorded the cluster`
+    const next = 'Before a migration, make a baseline: migrate baseline'
+    throw new InputError(`there is nothing to compare with: ${why}`, { next })
+  }
   await using cluster = connect(inventory, person, 'read')
   await endVisit(cluster, store)
   const now = await cluster.reader.read(verifiedFamilies(), 'all', null, { before: await withWorked(store, before) })
@@ -41,7 +49,7 @@ export async function verifyRun(
 
 /** A record for the reader, with what a run has seen to work since, which its own checks expect too. */
 export async function withWorked(store: RunStore, before: Facts): Promise<Facts> {
-  const [last] = (await store.runs()).filter(({ state }) => state.records.has(recordName))
+  const last = await lastRecorded(store)
   if (last === undefined) return before
   const run = await store.openRun(last.runId)
   const entries = await readJournal(run.journal)
@@ -78,17 +86,5 @@ export async function recordIn(store: RunStore, runId: string): Promise<Facts | 
     value,
     `what run ${runId} recorded (${record.file})`,
     'Use the version of migrate that made the run.',
-  )
-}
-
-async function recordOf(store: RunStore): Promise<{ runId: string; facts: Facts }> {
-  const runId = (await store.runs()).find(({ state }) => state.records.has(recordName))?.runId
-  const facts = runId === undefined ? undefined : await recordIn(store, runId)
-  if (runId !== undefined && facts !== undefined) return { runId, facts }
-  throw new InputError(
-    `there is nothing to compare with: no baseline, and no run in ${store.root} that recorded the cluster`,
-    {
-      next: 'Before a migration, make a baseline: migrate baseline',
-    },
   )
 }

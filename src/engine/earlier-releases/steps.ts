@@ -3,8 +3,8 @@
  * approved, and it was complete in itself. So the run keeps its steps and their order, and makes no change that it did not list.
  */
 import { isEarlierRelease } from '../formats.ts'
-import type { ChangeStep, Phase, Plan, PlannedStep, Step } from '../model.ts'
-import { planStep } from '../planner.ts'
+import type { ChangeStep, Phase, Plan, Step } from '../model.ts'
+import { planStep, stepsById, withChanges } from '../planner.ts'
 
 /** What today's runbook has that the plan lacks, and the reverse. Ids of steps. */
 export interface RunbookChanges {
@@ -26,7 +26,7 @@ export function continued<Facts, World>(
   initial: Facts,
 ): RunbookChanges & { plan: Plan } {
   if (!isEarlierRelease(plan.toolVersion)) return { plan, gained: [], leftOut: [], lost: [] }
-  const today = new Map(phases.flatMap(({ steps }) => steps.map((step) => [step.id, step] as const)))
+  const today = stepsById(phases)
   const steps = [...plan.steps]
   const gained: string[] = []
   const leftOut: string[] = []
@@ -40,7 +40,8 @@ export function continued<Facts, World>(
       const joins =
         step.kind === 'change' ? step.operation.actsOnlyOnRollback : phase === phases.at(-1) && !isPreflight(step)
       if (joins) {
-        const before = predicted(steps.slice(0, at), today, initial)
+        const changes = steps.slice(0, at).flatMap(({ stepId, tasks }) => tasks.map((task) => ({ ...task, stepId })))
+        const before = withChanges(initial, today, changes)
         steps.splice(at++, 0, { ...planStep(phase, step, before, []).planned, gained: true })
         gained.push(step.id)
       } else if (step.kind === 'change') leftOut.push(step.id)
@@ -51,20 +52,6 @@ export function continued<Facts, World>(
 }
 
 const isPreflight = <Facts, World>(step: Step<Facts, World>): boolean => step.kind === 'gate' && step.preflight === true
-
-function predicted<Facts, World>(
-  planned: readonly PlannedStep[],
-  today: ReadonlyMap<string, Step<Facts, World>>,
-  initial: Facts,
-): Facts {
-  let facts = initial
-  for (const { stepId, tasks } of planned) {
-    const step = today.get(stepId)
-    if (step?.kind !== 'change') continue
-    for (const { target, change } of tasks) facts = step.operation.predict(facts, target, change)
-  }
-  return facts
-}
 
 /**
  * The step that can undo the changes of a planned one. If the runbook has lost that, any step with the same operation can: a

@@ -12,7 +12,7 @@ import { openedText } from '../../moves/in-place/facts.ts'
 import { cordonedText } from './cordon.ts'
 import { targetOf } from './decide.ts'
 import { type Goal, isIn } from './goal.ts'
-import { cordoned, isListed, mostLines, nodeRows, notRestartedText, whatIsBroken, whereThePodsAre } from './in-words.ts'
+import { cordoned, isListed, mostLines, nodeRows, whatIsBroken, whereThePodsAre } from './in-words.ts'
 import type { Outlook, RunOnWorld } from './look.ts'
 import { hasSwitched, isHealthy, isReady, isServer, type Observed, unknownNodes } from './observed.ts'
 import { areText, problemOf } from './problems.ts'
@@ -93,8 +93,7 @@ export function ending(
     (name) => !names.includes(name) && !observed.givenUp.includes(name) && observed.kube && isListed(observed, name),
   )
   const broken = [
-    ...notRestartedText({ observed, work }),
-    ...whatIsBroken(observed),
+    ...whatIsBroken({ observed, work }),
     ...unlisted.map((name) => `${name} is a node of the cluster, but not of the inventory`),
     ...unknownNodes(observed)
       .filter((name) => goal.isFlannel && work.length > 0 && !unlisted.includes(name))

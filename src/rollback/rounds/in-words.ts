@@ -51,9 +51,6 @@ const notRestarted = ({ observed, work }: Outlook): Map<string, Finding> =>
       }),
   )
 
-export const notRestartedText = (outlook: Outlook): string[] =>
-  [...notRestarted(outlook)].slice(0, mostLines).map(whyNotRestarted)
-
 export function nodeRows(
   names: readonly string[],
   { observed, work }: Outlook,
@@ -81,7 +78,7 @@ export function nodeRows(
 }
 
 /** One sentence for each thing that is broken now. The nodes that are not Ready come first. */
-export function whatIsBroken(observed: Observed): string[] {
+export function whatIsBroken({ observed, work }: Outlook): string[] {
   const sick = observed.nodes
     .toSorted((a, b) => Number(isReady(observed, a.name)) - Number(isReady(observed, b.name)))
     .flatMap((node) => {
@@ -100,6 +97,7 @@ export function whatIsBroken(observed: Observed): string[] {
   ]
   const noApi = lacksQuorum(observed) ? 'etcd has no quorum, so the API is down' : 'The API does not answer'
   return [
+    ...[...notRestarted({ observed, work })].slice(0, mostLines).map(whyNotRestarted),
     ...alike.slice(0, mostLines).flatMap((nodes) => nodes[0]?.says(namesOf(nodes)) ?? []),
     ...(others.length > 0 ? [`No pod starts on ${firstFew(others)} either`] : []),
     ...(apart.length > 0 ? [`${areText(apart)} still on Cilium, so pods there reach no node on flannel`] : []),
@@ -114,9 +112,11 @@ export function whatIsBroken(observed: Observed): string[] {
   ]
 }
 
-/** A rollback can finish all the same. */
-export const deadMembersText = (observed: Observed): string[] =>
-  deadMembers(observed).slice(0, mostLines).map(deadMember.says)
+/** All that is wrong. With a dead member of etcd, a rollback can finish all the same. */
+export const whatIsWrong = (outlook: Outlook): string[] => [
+  ...whatIsBroken(outlook),
+  ...deadMembers(outlook.observed).slice(0, mostLines).map(deadMember.says),
+]
 
 export function whereThePodsAre(observed: Observed): string {
   if (observed.nodes.length === 0) return 'It is not known which network the pods use'
