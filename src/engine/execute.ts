@@ -1,7 +1,7 @@
 import { BlockedError, FailedError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { runChangeStep } from './change-step.ts'
-import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
+import { renew } from './earlier-releases/renewal.ts'
 import { afterFailure } from './failure.ts'
 import { faultPoint } from './fault-point.ts'
 import { loadRecords, runGate } from './gate-step.ts'
@@ -54,7 +54,6 @@ export async function finishAfter(context: RunContext, stepId: string, why: stri
 async function requireNodes(session: Session): Promise<void> {
   const down = await awaitLocks(session)
   await renew(session, (target) => !session.locks.unlocked.includes(target), 'end')
-  await noteUnrenewed(session, [...down.keys()])
   const [first] = down.values()
   if (first !== undefined) throw first
 }

@@ -1,6 +1,6 @@
 import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { checkpointName } from './checkpoint-name.ts'
-import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
+import { renew } from './earlier-releases/renewal.ts'
 import { FindingsError } from './gate-step.ts'
 import { agreedHarms } from './harms.ts'
 import { idInRun, joinedPlan } from './joined-runs.ts'
@@ -96,7 +96,6 @@ export async function undoSteps(session: Session, to: string | null, { isAutomat
   const lookAround = async (): Promise<Down> => {
     const down = await awaitLocks(session)
     await renew(session, (target) => slow.includes(target) && !locks.unlocked.includes(target), 'note')
-    await noteUnrenewed(session, [...down.keys()])
     const findings = (await context.checkRollback?.(stateOfAll(session), undone, [...down.keys()], to)) ?? []
     const agreed = isAutomatic ? [] : await agreedHarms(findings, context.operator, command)
     await context.goAheadDespite?.(findings, agreed)

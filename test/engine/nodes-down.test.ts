@@ -43,9 +43,8 @@ const move = [
 ]
 
 /** A run that has stopped after its last step. */
-async function after(steps: readonly ToyStep[], toolVersion?: string) {
+async function after(steps: readonly ToyStep[]) {
   const machine = new ToyMachine(toyRunbook([...steps, setStep('last', 'last', 'yes')]))
-  if (toolVersion !== undefined) machine.plan.toolVersion = toolVersion
   const locks = Object.fromEntries(nodes.map((node) => [node, new NodeLock(node)])) as Record<string, NodeLock>
   machine.locks.splice(1, 1, ...Object.values(locks))
   const origin = machine.world.snapshot()
@@ -191,7 +190,7 @@ test('a step for all or none is undone only if the node that is down is not amon
 })
 
 describe("another release's program on the nodes", () => {
-  async function withOldProgram(toolVersion?: string) {
+  async function withOldProgram() {
     const keeper = setStep('keeper', 'keeper', 'yes', goesOn)
     const old = new Set<string>(nodes)
     const done: string[] = []
@@ -202,7 +201,7 @@ describe("another release's program on the nodes", () => {
       return old.delete(target)
     }
     const operation = { ...keeper.operation, renewal: { of: 'the keeper', run } }
-    const stopped = await after([{ ...keeper, operation }, ...move], toolVersion)
+    const stopped = await after([{ ...keeper, operation }, ...move])
     stopped.machine.world.onWrite = (_target, key) => void (key === 'network' && done.push('switched'))
     const notes = async () =>
       (await stopped.machine.state()).notes.map(({ message }) => message.replace(/ [\d.]+$/, ''))
@@ -226,15 +225,6 @@ describe("another release's program on the nodes", () => {
     switchOn('a')
     await expect(machine.resume()).rejects.toMatchObject({ exitCode: 4 })
     expect((await notes()).slice(2)).toEqual(['a: replaced the keeper with the version from migrate'])
-  })
-
-  test.each(['resume', 'rollback'] as const)('on a node that is down is named by a %s', async (command) => {
-    const { machine, switchOff, notes } = await withOldProgram('0.1.0')
-    switchOff('b')
-    await expect(machine[command]()).rejects.toThrow()
-    expect((await notes()).at(-1)).toBe(
-      'b is down, and may have the keeper of an earlier release. The next resume or rollback that reaches b replaces it',
-    )
   })
 
   test("that can't be replaced stops a resume, but no rollback", async () => {

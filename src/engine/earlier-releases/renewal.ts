@@ -3,7 +3,6 @@
 import { messageOf } from '../../base/errors.ts'
 import { toolVersion } from '../../base/version.ts'
 import { allEnded } from '../all-ended.ts'
-import { isEarlierRelease } from '../formats.ts'
 import type { Target } from '../model.ts'
 import type { Session } from '../session.ts'
 import { notUndone } from '../state.ts'
@@ -52,14 +51,5 @@ export async function renew(
       const key = `not renewed ${stepId} ${target} ${session.context.clock.nowMs()}`
       await note(session, { stepId, target }, key, `${target}: ${what} failed: ${messageOf(trouble.error)}`)
     }
-  }
-}
-
-/** Says which of these nodes may still run an earlier release's program. */
-export async function noteUnrenewed(session: Session, down: readonly Target[]): Promise<void> {
-  if (!isEarlierRelease(session.context.plan.toolVersion)) return
-  for (const { stepId, target, renewal } of renewals(session).filter((one) => down.includes(one.target))) {
-    const message = `${target} is down, and may have ${renewal.of} of an earlier release. The next resume or rollback that reaches ${target} replaces it`
-    await note(session, { stepId, target }, `down ${stepId} ${target} ${session.context.clock.nowMs()}`, message)
   }
 }
