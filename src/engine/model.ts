@@ -197,17 +197,19 @@ export const wholeFix = ({ fix, commands = [] }: Finding): string | undefined =>
 export const isBlocking = ({ level, atWorst }: Finding): boolean =>
   level === 'blocks' || (level === 'unknown' && atWorst !== 'warns')
 
-interface StepBase {
+interface StepBase<Facts> {
   /** Unique in the runbook, kebab-case. The journal and `--to` use it. */
   readonly id: string
   /** A sentence: "Stop K3s on the servers, one after the other". */
   readonly title: string
   /** Why the step is needed, for the operator who is asked about it. */
   readonly why: string
+  /** Whether the plan has this step, by the facts at the start of planning. Absent: always. */
+  when?(initial: Facts): boolean
 }
 
 /** Changes something. */
-export interface ChangeStep<Facts = object, World = object> extends StepBase {
+export interface ChangeStep<Facts = object, World = object> extends StepBase<Facts> {
   readonly kind: 'change'
   readonly operation: BoundOperation<Facts, World>
   /** The rules about these are checked in pre-flight, and again just before the step. */
@@ -225,8 +227,6 @@ export interface ChangeStep<Facts = object, World = object> extends StepBase {
   readonly timeoutMs: number
   /** How long one task usually takes, for the plan's estimate. Absent: seconds. */
   readonly takesMs?: number
-  /** Whether the plan has this step, by the facts at the start of planning. Absent: always. */
-  when?(initial: Facts): boolean
   /**
    * `predict` of the steps before it does not cover what it reads. So after any change, a target that needs nothing now may need
    * something then: the plan lists it as unread.
@@ -278,7 +278,7 @@ export interface ChangeStep<Facts = object, World = object> extends StepBase {
 export type UndoWhileDown = 'goes-on' | 'all-or-none' | 'waits'
 
 /** Checks something. While what blocks is in progress, it waits up to `timeoutMs`. */
-export interface GateStep<Facts = object> extends StepBase {
+export interface GateStep<Facts = object> extends StepBase<Facts> {
   readonly kind: 'gate'
   readonly reads: readonly string[]
   /** Absent: a target that does not answer is an error. `answering`: `check` judges it. */
@@ -299,15 +299,13 @@ export interface GateStep<Facts = object> extends StepBase {
   readonly isPrecondition?: true
   /** Also checked when planning: this is what `migrate preflight` shows. */
   readonly preflight?: boolean
-  when?(initial: Facts): boolean
 }
 
 /** Reads facts and saves them in the run's folder under a name, for later gates and the report. */
-export interface RecordStep<Facts = object> extends StepBase {
+export interface RecordStep<Facts = object> extends StepBase<Facts> {
   readonly kind: 'record'
   readonly reads: readonly string[]
   readonly saveAs: string
-  when?(initial: Facts): boolean
 }
 
 export type Step<Facts = object, World = object> = ChangeStep<Facts, World> | GateStep<Facts> | RecordStep<Facts>

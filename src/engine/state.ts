@@ -33,21 +33,10 @@ interface StepState {
 }
 
 /** What a task recorded with TaskContext.note. */
-export interface Note {
-  /** ISO time. */
-  time: string
-  stepId: string
-  target: Target
-  key: string
-  message: string
-}
+export type Note = Omit<Extract<JournalEntry, { kind: 'noted' }>, 'kind' | 'seq' | 'prev'>
 
 /** Facts that a record step saved. */
-interface SavedRecord {
-  name: string
-  file: string
-  sha256: string
-}
+type SavedRecord = Pick<Extract<JournalEntry, { kind: 'recorded' }>, 'name' | 'file' | 'sha256'>
 
 export interface RunState {
   readonly runId: string | null

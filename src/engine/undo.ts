@@ -7,7 +7,7 @@ import { WorseError } from './operator.ts'
 import { changeStep, type Session } from './session.ts'
 import { type IntentState, notUndone } from './state.ts'
 import { newTask, recordTrouble, runTask, type Task, type TaskTrouble, type Trouble } from './task.ts'
-import { wavesOf } from './waves.ts'
+import { type InRollback, wavesOf } from './waves.ts'
 
 /** What a rollback undoes of one step. */
 export interface RollbackStep {
@@ -27,7 +27,7 @@ export function undoWaves(
   session: Session,
   stepId: string,
   left: readonly Target[],
-  rollback: { nextCommand: string; down: readonly Target[] },
+  rollback: InRollback,
 ): AsyncGenerator<RunningWave> {
   const { operation, waves, timeoutMs, order } = changeStep(session, stepId)
   const title = titleOf(session, stepId)

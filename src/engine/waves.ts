@@ -6,7 +6,7 @@ type Paced = Pick<ChangeStep, 'id' | 'title' | 'order' | 'timeoutMs'> & {
   waves?: Waves | undefined
 }
 
-interface InRollback {
+export interface InRollback {
   /** What continues it. */
   nextCommand: string
   /** The nodes that it does without. */

@@ -4,7 +4,7 @@
  */
 
 import type { Outage, Plan, PlannedStep, Target } from '../engine/model.ts'
-import { notUndone, type RunState } from '../engine/state.ts'
+import { isInForce, notUndone, type RunState } from '../engine/state.ts'
 import { isRestart, restartsAgents } from '../rollback/rounds/goal.ts'
 import { addedUp, usualStepMs } from './plan-summary.ts'
 
@@ -177,7 +177,7 @@ export function exposureOf({ steps, params }: Plan) {
 function openSpan({ plan, state, undone }: Situation): RollbackEffects['open'] {
   const { isClosed, enforcing, opening, reopening, closing } = exposureOf(plan)
   if (enforcing === undefined) return null
-  const isEnforced = tasksOf(state, enforcing).flatMap(notUndone).length > 0
+  const isEnforced = isInForce(state, enforcing.stepId)
   if (isEnforced && !named(undone, enforcing.stepId)) return null
   if (!isEnforced && (closing === undefined || actedSince(state, closing, opening).length === 0)) return null
   const first = reopening && named(undone, reopening.stepId)

@@ -3,11 +3,10 @@
 import { visible } from '../base/visible.ts'
 import { standingOf } from '../cluster/cilium/standing.ts'
 import { standingText } from '../cluster/cilium/standing-checks.ts'
-import type { FoundStep } from '../engine/inherit.ts'
-import type { Plan } from '../engine/model.ts'
 import { traitsOf } from '../library/builtin.ts'
 import { beforeSwitch } from '../moves/checkpoints.ts'
 import type { FoundMove } from '../rollback/take-over/find-move.ts'
+import type { TakeOver } from '../run/take-over-plan.ts'
 import { findingsText } from './findings-text.ts'
 import { listedSteps } from './plan-summary.ts'
 import { timeText } from './status-text.ts'
@@ -19,13 +18,9 @@ export function moveStanding({ facts }: Pick<FoundMove, 'facts'>): string {
   return standingText({ ...rest, state: state === 'flannel' ? 'prepared' : state === 'cilium' ? 'commit' : state })
 }
 
-interface Shown {
-  move: FoundMove
-  plan: Plan
-  found: readonly FoundStep[]
+interface Shown extends Pick<TakeOver, 'move' | 'plan' | 'found' | 'isRollback'> {
   /** This machine has the folder of the run so far. */
   isOwn: boolean
-  isRollback?: true
   /** What `resume` would do. Absent for a rollback, which has its own preview. */
   forward?: { catchesUp: boolean; until: string | undefined }
 }
@@ -51,7 +46,7 @@ export function takeOverText({ move, plan, found, isOwn, isRollback, forward }: 
       'first',
       `all nodes switch back to flannel, as with migrate rollback --to before-switch. ${isCommitted ? 'The switch back restarts K3s on each node, but restarts no pod' : 'No pod restarts'}`,
     ],
-    forward && ['steps', stepsLeft(plan, found, forward).join(', ') || 'none'],
+    forward && ['steps', stepsLeft({ plan, found }, forward).join(', ') || 'none'],
   ].flatMap((row) => (row ? [row.map(visible)] : []))
   const title = isOwn ? 'The nodes have changed, so the move is planned again' : 'This machine takes over the move'
   const open = plan.findings.filter(({ level }) => level !== 'fine')
@@ -60,8 +55,7 @@ export function takeOverText({ move, plan, found, isOwn, isRollback, forward }: 
 }
 
 function stepsLeft(
-  plan: Plan,
-  found: readonly FoundStep[],
+  { plan, found }: Pick<Shown, 'plan' | 'found'>,
   { catchesUp, until }: NonNullable<Shown['forward']>,
 ): string[] {
   const ids = plan.steps.map(({ stepId }) => stepId)

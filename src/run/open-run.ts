@@ -10,7 +10,7 @@ import { nodeFamilies } from '../collect/families.ts'
 import { type FactsSources, factsReader } from '../collect/reader.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
-import type { Clock, FactsReader, Plan, ReadTargets } from '../engine/model.ts'
+import type { Clock, FactsReader, ReadTargets } from '../engine/model.ts'
 import { rollbackTowards } from '../engine/next-commands.ts'
 import type { RecordFiles, RunContext } from '../engine/session.ts'
 import { foldState } from '../engine/state.ts'
@@ -144,22 +144,7 @@ export function lockPlaces(
 export type Context = RunContext<Facts, World>
 
 /** What differs between a real run and a simulated one. */
-interface RunParts
-  extends ClusterAccess,
-    Pick<
-      Context,
-      | 'runId'
-      | 'idOnNodes'
-      | 'initialFacts'
-      | 'journal'
-      | 'records'
-      | 'reader'
-      | 'operator'
-      | 'interrupts'
-      | 'emit'
-      | 'later'
-    > {
-  plan: Plan
+interface RunParts extends ClusterAccess, Omit<Context, 'runbook' | 'world' | 'locks'> {
   /** The plan's runbook file, if it has one. */
   own?: RunbookFile | undefined
   /** This machine has a move in place that `rollback --to flannel` would undo. */

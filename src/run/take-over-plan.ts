@@ -3,6 +3,7 @@
  * gone. The plan is that of the whole move, and what is found to be done opens its journal.
  */
 
+import { z } from 'zod'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { BlockedError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
@@ -30,7 +31,7 @@ import { canOnlyGoBack, hasRollbackBegun, progressOfRollback } from '../rollback
 import { type FoundMove, findMove } from '../rollback/take-over/find-move.ts'
 import { withFoundChanges } from '../rollback/take-over/found-changes.ts'
 import {
-  type Installed,
+  installedSchema,
   installedSettings,
   readInstalledChart,
   withInstalled,
@@ -48,13 +49,14 @@ import { inventoryDigest } from './plan-check.ts'
 import { checkCatchUp } from './rollback-checks.ts'
 
 /** In which the run's inventory differs from the person's. */
-export interface AsFound {
-  nodes: string[]
-  lifeboat: string
-  canary: string
+export type AsFound = z.infer<typeof asFoundSchema>
+export const asFoundSchema = z.object({
+  nodes: z.array(z.string()),
+  lifeboat: z.string(),
+  canary: z.string(),
   /** Absent: Cilium is not installed yet. */
-  installed?: Installed
-}
+  installed: installedSchema.exactOptional(),
+})
 
 export function asFound(inventory: Inventory, found: AsFound, chart: ChartSource): Inventory {
   const { lifeboat, canary, installed } = found

@@ -21,25 +21,20 @@ import { runIdSchema } from '../model/facts/names.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { fileBackups } from '../model/steps/backups.ts'
 import { trialStep } from '../moves/checkpoints.ts'
-import { installedSchema } from '../rollback/take-over/installed-settings.ts'
 import { connect, type Person, systemClock } from './connections.ts'
 import { chartCopyIn, chartName, keepFiles } from './kept-files.ts'
 import { buildForTakeOver } from './needed-builds.ts'
 import { timeId } from './planning.ts'
 import { plannedRun } from './rollback-runs.ts'
-import { asFound, planTakeOver, type TakeOver } from './take-over-plan.ts'
+import { asFound, asFoundSchema, planTakeOver, type TakeOver } from './take-over-plan.ts'
 
 const fileOf = ({ dir }: RunFiles): string => join(dir, 'take-over.json')
 
-const savedSchema = z.object({
+const savedSchema = asFoundSchema.extend({
   format: z.literal(1),
   /** The run that held the locks. */
   succeeds: z.string().exactOptional(),
   idOnNodes: runIdSchema.exactOptional(),
-  nodes: z.array(z.string()),
-  lifeboat: z.string(),
-  canary: z.string(),
-  installed: installedSchema.exactOptional(),
   /** Absent: the run's copy of the chart. */
   repo: z.string().exactOptional(),
 })

@@ -1,11 +1,10 @@
 import { bind } from '../../../engine/model.ts'
-import type { PlanningContext, StepTable } from '../../../model/steps/declare.ts'
+import type { StepTable } from '../../../model/steps/declare.ts'
 import { all, type ChangeBody, minutes, onCluster, onEveryNode } from '../../../model/steps/step.ts'
 import { stillStuck } from './checks.ts'
 import { stuckFinalizersRemoved, stuckNamespacesFinalized } from './finalizers.ts'
 import { ifAccepted } from './named-finalizers.ts'
 import { stuckPodsDeleted, stuckSandboxesStopped } from './pods.ts'
-import { isAnythingStuck } from './stuck.ts'
 
 const skippable = 'these objects stay stuck, and no other step depends on this one'
 
@@ -72,7 +71,3 @@ export const stuckSteps = {
     timeoutMs: minutes(1),
   },
 } satisfies StepTable
-
-/** An API that can't be read does not mean that nothing is stuck. */
-export const isNothingStuck = ({ facts }: PlanningContext): boolean =>
-  facts.kube.reachable && facts.stuck?.error === null && !isAnythingStuck(facts)

@@ -57,8 +57,9 @@ export function stuckPods(facts: Facts): { pod: StuckPod; why: string }[] {
 export const stuckNamespaces = (facts: Facts): StuckNamespace[] =>
   (facts.stuck?.namespaces ?? []).filter(({ dueMs }) => isOverdue(facts, dueMs))
 
-export const isAnythingStuck = (facts: Facts): boolean =>
-  stuckPods(facts).length > 0 || stuckNamespaces(facts).length > 0
+/** An API that can't be read does not mean that nothing is stuck. */
+export const isNothingStuck = ({ facts }: { facts: Facts }): boolean =>
+  facts.kube.reachable && facts.stuck?.error === null && stuckPods(facts).length + stuckNamespaces(facts).length === 0
 
 /** Every kind could be listed, and none has an object in the namespace. */
 export const isEmpty = ({ remaining, unread }: StuckNamespace): boolean => remaining.length === 0 && unread.length === 0
