@@ -6,8 +6,8 @@ export type * from './plan.ts'
 
 /**
  * What the engine works with: operations, steps, runbooks, plans. It knows operations only by these interfaces and
- * nothing of K3s, Cilium or SSH: `Facts` (what is true) and `World` (what can be acted on) are type parameters
- * everywhere.
+ * nothing of K3s, Cilium or SSH: `Facts` (what is true) and `World` (what can be acted on) are type parameters.
+ * Within a run the engine only hands them on, so there they are any object.
  */
 
 /** Where a change is made: a node by its name, or CLUSTER for what lives in the Kubernetes API. */
@@ -72,7 +72,7 @@ export interface WaveProgress {
 }
 
 /** Cuts a step's targets into waves. Each is chosen when the one before it has ended. */
-export interface Waves<Facts, World> {
+export interface Waves<Facts = object, World = object> {
   /** How many targets each wave would have by these facts, for the plan. Pure. */
   sizes(facts: Facts, targets: readonly Target[]): number[]
   /** How long `next` usually takes. */
@@ -197,17 +197,19 @@ export const wholeFix = ({ fix, commands = [] }: Finding): string | undefined =>
 export const isBlocking = ({ level, atWorst }: Finding): boolean =>
   level === 'blocks' || (level === 'unknown' && atWorst !== 'warns')
 
-interface StepBase {
+interface StepBase<Facts> {
   /** Unique in the runbook, kebab-case. The journal and `--to` use it. */
   readonly id: string
   /** A sentence: "Stop K3s on the servers, one after the other". */
   readonly title: string
   /** Why the step is needed, for the operator who is asked about it. */
   readonly why: string
+  /** Whether the plan has this step, by the facts at the start of planning. Absent: always. */
+  when?(initial: Facts): boolean
 }
 
 /** Changes something. */
-export interface ChangeStep<Facts, World> extends StepBase {
+export interface ChangeStep<Facts = object, World = object> extends StepBase<Facts> {
   readonly kind: 'change'
   readonly operation: BoundOperation<Facts, World>
   /** The rules about these are checked in pre-flight, and again just before the step. */
@@ -225,8 +227,6 @@ export interface ChangeStep<Facts, World> extends StepBase {
   readonly timeoutMs: number
   /** How long one task usually takes, for the plan's estimate. Absent: seconds. */
   readonly takesMs?: number
-  /** Whether the plan has this step, by the facts at the start of planning. Absent: always. */
-  when?(initial: Facts): boolean
   /**
    * `predict` of the steps before it does not cover what it reads. So after any change, a target that needs nothing now may need
    * something then: the plan lists it as unread.
@@ -278,7 +278,7 @@ export interface ChangeStep<Facts, World> extends StepBase {
 export type UndoWhileDown = 'goes-on' | 'all-or-none' | 'waits'
 
 /** Checks something. While what blocks is in progress, it waits up to `timeoutMs`. */
-export interface GateStep<Facts> extends StepBase {
+export interface GateStep<Facts = object> extends StepBase<Facts> {
   readonly kind: 'gate'
   readonly reads: readonly string[]
   /** Absent: a target that does not answer is an error. `answering`: `check` judges it. */
@@ -299,18 +299,16 @@ export interface GateStep<Facts> extends StepBase {
   readonly isPrecondition?: true
   /** Also checked when planning: this is what `migrate preflight` shows. */
   readonly preflight?: boolean
-  when?(initial: Facts): boolean
 }
 
 /** Reads facts and saves them in the run's folder under a name, for later gates and the report. */
-export interface RecordStep<Facts> extends StepBase {
+export interface RecordStep<Facts = object> extends StepBase<Facts> {
   readonly kind: 'record'
   readonly reads: readonly string[]
   readonly saveAs: string
-  when?(initial: Facts): boolean
 }
 
-export type Step<Facts, World> = ChangeStep<Facts, World> | GateStep<Facts> | RecordStep<Facts>
+export type Step<Facts = object, World = object> = ChangeStep<Facts, World> | GateStep<Facts> | RecordStep<Facts>
 
 export interface Phase<Facts, World> {
   readonly id: string
@@ -340,7 +338,7 @@ export interface Runbook<Facts, World, Params> {
 export type ReadTargets = readonly Target[] | 'all' | 'answering'
 
 /** What the record steps of a run have saved, by name. */
-export type Records<Facts> = Readonly<Record<string, Facts>>
+export type Records<Facts = object> = Readonly<Record<string, Facts>>
 
 export interface FactsReader<Facts> {
   /**

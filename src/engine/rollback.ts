@@ -1,6 +1,6 @@
 import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { checkpointName } from './checkpoint-name.ts'
-import { noteUnrenewed, renew } from './earlier-releases/renewal.ts'
+import { renew } from './earlier-releases/renewal.ts'
 import { FindingsError } from './gate-step.ts'
 import { agreedHarms } from './harms.ts'
 import { idInRun, joinedPlan } from './joined-runs.ts'
@@ -11,8 +11,8 @@ import { inReverseOrder } from './reverse-order.ts'
 import { inRounds } from './rounds.ts'
 import type { Down } from './rounds-model.ts'
 import { awaitLocks, changeStep, type RunContext, type Session, stateOfAll, stopRun, withSession } from './session.ts'
-import { beforeUndo, changesInForce, type IntentState, isInForce, nextTaskId, type RunState } from './state.ts'
-import { note } from './task.ts'
+import { changesInForce, type IntentState, isInForce, type RunState } from './state.ts'
+import { newTask, note } from './task.ts'
 import { countAsUndone, type RollbackStep, targetsOf } from './undo.ts'
 
 /** A move has about a hundred checkpoints, and `status` knows which of them matter. */
@@ -36,38 +36,27 @@ export function rollbackSteps(plan: Plan, state: RunState, to: string | null): r
   for (const planned of plan.steps.slice(kept).toReversed()) {
     const { stepId, title } = planned
     const made = changesInForce(state, stepId).toSorted((a, b) => b.seq - a.seq)
-    const intents = planned.gained && steps.length > 0 ? [...missedIntents(planned, state, made), ...made] : made
+    const intents = planned.gained && steps.length > 0 ? [...missedIntents(planned, made), ...made] : made
     if (intents.length > 0) steps.push({ stepId, title, intents })
   }
   return steps
 }
 
 const notInJournal = -1
+const missed = { seq: notInJournal, outcome: 'done', canUndo: true, undo: 'none' } as const
 
 /** What a step that acts only on rollback would have noted, if the runbook had had it when the run passed its place. */
-function missedIntents({ stepId, tasks }: PlannedStep, state: RunState, made: readonly IntentState[]): IntentState[] {
+function missedIntents({ stepId, tasks }: PlannedStep, made: readonly IntentState[]): IntentState[] {
   return tasks
     .filter(({ target }) => !made.some((intent) => intent.target === target))
-    .map(({ target, change }) => ({
-      seq: notInJournal,
-      stepId,
-      target,
-      change,
-      outcome: 'done',
-      canUndo: true,
-      ...beforeUndo,
-      taskId: nextTaskId(stepId, target, state.steps.get(stepId)?.tasks.get(target)),
-    }))
+    .map(({ target, change }) => ({ ...missed, stepId, target, change }))
 }
 
 /** Before the first undo, so that a rollback that is interrupted still knows them. */
-async function recordMissed<Facts, World>(
-  session: Session<Facts, World>,
-  steps: readonly RollbackStep[],
-): Promise<void> {
-  for (const { seq, taskId, stepId, target, change } of steps.flatMap(({ intents }) => intents).toReversed()) {
+async function recordMissed(session: Session, steps: readonly RollbackStep[]): Promise<void> {
+  for (const { seq, stepId, target, change } of steps.flatMap(({ intents }) => intents).toReversed()) {
     if (seq !== notInJournal) continue
-    const about = { taskId, stepId, target }
+    const about = newTask(session, stepId, target)
     const undo = undoNote(changeStep(session, stepId).operation.undo)
     const intent = await session.journal.append({ kind: 'intent', ...about, change, undo })
     await session.journal.append({ kind: 'done', ...about, intent: intent.seq })
@@ -82,23 +71,18 @@ async function recordMissed<Facts, World>(
  * @throws WorseError: the rollback has finished, and the cluster is worse off than before the run
  * @throws StoppedError, FailedError, InputError as execute
  */
-export async function rollback<Facts, World>(context: RunContext<Facts, World>, to: string | null): Promise<void> {
+export async function rollback(context: RunContext, to: string | null): Promise<void> {
   await withSession(context, (session) => undoSteps(session, to), { inHurry: true })
 }
 
 /** As rollback, within a session. @param isAutomatic it takes back what has just failed, so no finding stops it */
-export async function undoSteps<Facts, World>(
-  session: Session<Facts, World>,
-  to: string | null,
-  { isAutomatic = false } = {},
-): Promise<void> {
+export async function undoSteps(session: Session, to: string | null, { isAutomatic = false } = {}): Promise<void> {
   const { context, journal, locks } = session
   const state = session.state()
   if (state.finished === 'rolled-back') return
   const all = [session, ...session.later]
   /** A later run keeps nothing. */
-  const stepsOf = (one: Session<Facts, World>) =>
-    rollbackSteps(one.context.plan, one.state(), one === session ? to : null)
+  const stepsOf = (one: Session) => rollbackSteps(one.context.plan, one.state(), one === session ? to : null)
   for (const one of all) refuseImpossible(one, stepsOf(one))
   const plan = joinedPlan(
     context.plan,
@@ -112,7 +96,6 @@ export async function undoSteps<Facts, World>(
   const lookAround = async (): Promise<Down> => {
     const down = await awaitLocks(session)
     await renew(session, (target) => slow.includes(target) && !locks.unlocked.includes(target), 'note')
-    await noteUnrenewed(session, [...down.keys()])
     const findings = (await context.checkRollback?.(stateOfAll(session), undone, [...down.keys()], to)) ?? []
     const agreed = isAutomatic ? [] : await agreedHarms(findings, context.operator, command)
     await context.goAheadDespite?.(findings, agreed)
@@ -165,7 +148,7 @@ export async function undoSteps<Facts, World>(
 }
 
 /** Throws before anything is undone, and says what is possible instead. */
-function refuseImpossible<Facts, World>(session: Session<Facts, World>, steps: readonly RollbackStep[]): void {
+function refuseImpossible(session: Session, steps: readonly RollbackStep[]): void {
   for (const { stepId, title, intents } of steps) {
     const { undo } = changeStep(session, stepId).operation
     if (!('impossible' in undo)) continue

@@ -18,6 +18,13 @@ export interface Task {
   copesWithDown?: boolean
 }
 
+/** What the records and events of a task that begins now have in common. `_` is in no step id and no node name, so the id is unique. */
+export const newTask = ({ journal }: Session, stepId: string, target: Target) => ({
+  taskId: `${stepId}_${target}_${journal.entries.length}`,
+  stepId,
+  target,
+})
+
 /** How a task ended when it did not succeed. */
 export type Trouble =
   | { kind: 'failed' | 'in-doubt'; error: unknown }
@@ -29,8 +36,8 @@ export type Trouble =
  * @returns null when it succeeded
  * @throws JournalFailure: the run must end at once
  */
-export async function runTask<Facts, World>(
-  session: Session<Facts, World>,
+export async function runTask(
+  session: Session,
   { stepId, target, timeoutMs, down = [], wave, copesWithDown = false }: Task,
   work: (task: TaskContext) => Promise<void>,
 ): Promise<Trouble | null> {
@@ -101,11 +108,7 @@ const deletionLookEveryMs = 10_000
  * A task would wait for a deleted node until its time is up. Rejects when `over` is aborted.
  * @param only null: any node counts
  */
-async function untilDeletion<Facts, World>(
-  session: Session<Facts, World>,
-  only: Target | null,
-  over: AbortSignal,
-): Promise<FailedError> {
+async function untilDeletion(session: Session, only: Target | null, over: AbortSignal): Promise<FailedError> {
   const { clock, deletedTargets } = session.context
   for (;;) {
     await clock.sleep(deletionLookEveryMs, over)
@@ -116,8 +119,8 @@ async function untilDeletion<Facts, World>(
 }
 
 /** TaskContext.note */
-export async function note<Facts, World>(
-  { context, journal, state }: Session<Facts, World>,
+export async function note(
+  { context, journal, state }: Session,
   { stepId, target }: Pick<Task, 'stepId' | 'target'>,
   key: string,
   message: string,
@@ -136,6 +139,21 @@ export function isInDoubt(error: unknown): boolean {
   return error instanceof Error && (error as { inDoubt?: unknown }).inDoubt === true
 }
 
+/** Tells the journal and the operator that the change of an intent, or its undo, did not succeed. */
+export async function recordTrouble(
+  { context, journal }: Session,
+  kind: 'failed' | 'undo-failed',
+  about: ReturnType<typeof newTask> & { intent: number },
+  trouble: Trouble,
+): Promise<void> {
+  // An intent without an outcome already means "in doubt".
+  if (trouble.kind === 'abandoned') return
+  const { stepId, target } = about
+  const failure = { error: messageOf(trouble.error), inDoubt: trouble.kind === 'in-doubt' }
+  await journal.append({ kind, ...about, ...failure })
+  context.emit({ kind: kind === 'failed' ? 'task-failed' : kind, stepId, target, ...failure })
+}
+
 /** One task that did not succeed. */
 export interface TaskTrouble {
   target: Target
@@ -147,8 +165,8 @@ export interface TaskTrouble {
  * @param what the work, such as the step's title
  * @throws StoppedError after the second Ctrl-C, else FailedError
  */
-export async function endOnTrouble<Facts, World>(
-  session: Session<Facts, World>,
+export async function endOnTrouble(
+  session: Session,
   stepId: string,
   what: string,
   tasks: readonly TaskTrouble[],

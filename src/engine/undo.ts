@@ -1,14 +1,13 @@
 /** Undoes the changes of one step, with a journal record before each. */
 
-import { messageOf } from '../base/errors.ts'
 import { allEnded } from './all-ended.ts'
 import { faultPoint } from './fault-point.ts'
 import type { RunningWave, Target, TaskContext } from './model.ts'
 import { WorseError } from './operator.ts'
 import { changeStep, type Session } from './session.ts'
-import { type IntentState, nextUndoTaskId, notUndone } from './state.ts'
-import { runTask, type Task, type TaskTrouble, type Trouble } from './task.ts'
-import { wavesOf } from './waves.ts'
+import { type IntentState, notUndone } from './state.ts'
+import { newTask, recordTrouble, runTask, type Task, type TaskTrouble, type Trouble } from './task.ts'
+import { type InRollback, wavesOf } from './waves.ts'
 
 /** What a rollback undoes of one step. */
 export interface RollbackStep {
@@ -20,15 +19,15 @@ export interface RollbackStep {
 
 export const targetsOf = (intents: readonly IntentState[]): Target[] => [...new Set(intents.map((one) => one.target))]
 
-export const titleOf = <Facts, World>({ context }: Session<Facts, World>, stepId: string): string =>
+export const titleOf = ({ context }: Session, stepId: string): string =>
   context.plan.steps.find((step) => step.stepId === stepId)?.title ?? stepId
 
 /** The targets of a step that are undone together, in turn. */
-export function undoWaves<Facts, World>(
-  session: Session<Facts, World>,
+export function undoWaves(
+  session: Session,
   stepId: string,
   left: readonly Target[],
-  rollback: { nextCommand: string; down: readonly Target[] },
+  rollback: InRollback,
 ): AsyncGenerator<RunningWave> {
   const { operation, waves, timeoutMs, order } = changeStep(session, stepId)
   const title = titleOf(session, stepId)
@@ -45,7 +44,7 @@ type Undoing = Required<Pick<Task, 'stepId' | 'wave' | 'down' | 'copesWithDown'>
   Pick<TaskContext, 'patienceMs' | 'recheck'>
 
 /** Undoes a step on the targets of a wave. A target on which it is undone already gets its last undo again. */
-export async function undoWave<Facts, World>(session: Session<Facts, World>, how: Undoing): Promise<TaskTrouble[]> {
+export async function undoWave(session: Session, how: Undoing): Promise<TaskTrouble[]> {
   const undoTarget = async (target: Target): Promise<TaskTrouble[]> => {
     const { intents = [] } = session.state().steps.get(how.stepId)?.tasks.get(target) ?? {}
     const open = notUndone({ intents }).toReversed()
@@ -60,25 +59,19 @@ export async function undoWave<Facts, World>(session: Session<Facts, World>, how
   return (await allEnded(how.wave.targets.map(undoTarget))).flat()
 }
 
-const aboutUndo = (intent: IntentState) => ({
-  taskId: nextUndoTaskId(intent),
-  stepId: intent.stepId,
-  target: intent.target,
-  intent: intent.seq,
-})
-
 /** For a change that is gone, although its own undo never ran. */
-export async function countAsUndone<Facts, World>({ journal }: Session<Facts, World>, intent: IntentState) {
-  await journal.append({ kind: 'undo-intent', ...aboutUndo(intent) })
-  await journal.append({ kind: 'undone', ...aboutUndo(intent) })
+export async function countAsUndone(session: Session, { stepId, target, seq }: IntentState) {
+  const about = { ...newTask(session, stepId, target), intent: seq }
+  await session.journal.append({ kind: 'undo-intent', ...about })
+  await session.journal.append({ kind: 'undone', ...about })
 }
 
 /**
  * Returns what went wrong, after it was written to the journal.
  * @param isLast no other change of its step is left on its target
  */
-async function undoIntent<Facts, World>(
-  session: Session<Facts, World>,
+async function undoIntent(
+  session: Session,
   { wave, down, copesWithDown, stepId, ...ofRound }: Undoing,
   intent: IntentState,
   isLast: boolean,
@@ -89,7 +82,7 @@ async function undoIntent<Facts, World>(
   const { undo } = operation
   // The rollback has refused the last one before it began.
   const how = 'how' in undo ? undo.how : 'notNeeded' in undo ? undo.notNeeded : undo.impossible
-  const about = aboutUndo(intent)
+  const about = { ...newTask(session, stepId, target), intent: intent.seq }
   await journal.append({ kind: 'undo-intent', ...about })
   context.emit({ kind: 'undo-started', stepId, target, taskId: about.taskId, how, timeoutMs })
   const startedMs = context.clock.nowMs()
@@ -108,10 +101,6 @@ async function undoIntent<Facts, World>(
     context.emit({ kind: 'undo-done', stepId, target, durationMs: context.clock.nowMs() - startedMs })
     return null
   }
-  if (trouble.kind !== 'abandoned') {
-    const failure = { error: messageOf(trouble.error), inDoubt: trouble.kind === 'in-doubt' }
-    await journal.append({ kind: 'undo-failed', ...about, ...failure })
-    context.emit({ kind: 'undo-failed', stepId, target, ...failure })
-  }
+  await recordTrouble(session, 'undo-failed', about, trouble)
   return trouble
 }

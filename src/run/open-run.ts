@@ -2,16 +2,15 @@ import type { KubeApi } from '../access/kube/api.ts'
 import { leaseLock } from '../access/kube/lease-lock.ts'
 import type { Nodes } from '../access/ssh/node.ts'
 import { nodeLock } from '../access/ssh/node-lock.ts'
-import type { Connect } from '../access/tcp.ts'
-import { tryTcp } from '../access/tcp.ts'
+import { type Connect, tryTcp } from '../access/tcp.ts'
 import { nullIfFailed } from '../base/errors.ts'
 import { guardMsOf, networkGuards } from '../changes/guard/network-guards.ts'
 import { isInTrial, isMigrated } from '../cluster/cilium/standing.ts'
+import { nodeFamilies } from '../collect/families.ts'
 import { type FactsSources, factsReader } from '../collect/reader.ts'
-import { clusterFamilies, nodeFamilies } from '../collect/schema.ts'
 import { readJournal } from '../engine/journal.ts'
 import type { LockOptions, LockPlace } from '../engine/lock.ts'
-import type { Clock, FactsReader, Plan, ReadTargets } from '../engine/model.ts'
+import type { Clock, FactsReader, ReadTargets } from '../engine/model.ts'
 import { rollbackTowards } from '../engine/next-commands.ts'
 import type { RecordFiles, RunContext } from '../engine/session.ts'
 import { foldState } from '../engine/state.ts'
@@ -19,7 +18,7 @@ import { pairsToFollow } from '../evidence/outages/outage-probe.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { withAnswers } from '../library/answers.ts'
 import { askingSteps } from '../library/for-engine.ts'
-import type { Facts, NodeFacts } from '../model/facts/facts.ts'
+import { clusterFamilies, type Facts, type NodeFacts } from '../model/facts/facts.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import type { OutageProbe, World } from '../model/steps/world.ts'
 import { isInPlace, isUnderWay, safeWayBack } from '../moves/checkpoints.ts'
@@ -142,25 +141,10 @@ export function lockPlaces(
   ]
 }
 
-type Context = RunContext<Facts, World>
+export type Context = RunContext<Facts, World>
 
 /** What differs between a real run and a simulated one. */
-interface RunParts
-  extends ClusterAccess,
-    Pick<
-      Context,
-      | 'runId'
-      | 'idOnNodes'
-      | 'initialFacts'
-      | 'journal'
-      | 'records'
-      | 'reader'
-      | 'operator'
-      | 'interrupts'
-      | 'emit'
-      | 'later'
-    > {
-  plan: Plan
+interface RunParts extends ClusterAccess, Omit<Context, 'runbook' | 'world' | 'locks'> {
   /** The plan's runbook file, if it has one. */
   own?: RunbookFile | undefined
   /** This machine has a move in place that `rollback --to flannel` would undo. */
@@ -221,28 +205,14 @@ export function looking(reader: FactsReader<Facts>, planned: Facts, { nodes }: P
 
 /** Everything that the engine needs for one run. */
 export function openRun(parts: RunParts): Context {
-  const {
-    inventory: written,
-    nodes,
-    kube,
-    clock,
-    backups,
-    locks,
-    probe,
-    own,
-    lostChart,
-    offersFlannel,
-    journalToRead,
-    keepFlows,
-    ...rest
-  } = parts
+  const { inventory: written, nodes, kube, clock, backups, locks, probe, own, lostChart, offersFlannel } = parts
   // The harms to which the operator agrees in a rollback count for this command.
   const inventory = { ...written, accept: [...written.accept] }
-  const entries = () => readJournal(journalToRead())
+  const entries = () => readJournal(parts.journalToRead())
   const runbook = runbookOfRun(parts.plan, inventory, own)
   const asking = askingSteps(runbook, runbook.parseParams(parts.plan.params), parts.initialFacts)
   const reader = withAnswers(
-    checking(parts.reader, { inventory, facts: parts.initialFacts, entries, backups, keepFlows }),
+    checking(parts.reader, { ...parts, inventory, facts: parts.initialFacts, entries }),
     parts,
     asking,
   )
@@ -279,7 +249,7 @@ export function openRun(parts: RunParts): Context {
     ...(lostChart && { lostChart }),
   }
   return {
-    ...rest,
+    ...parts,
     records,
     // A runbook for an incident waits for nobody. It has its checks where it names them.
     ...(!runbook.unsettled && {
@@ -316,7 +286,6 @@ export function openRun(parts: RunParts): Context {
     }),
     runbook,
     reader,
-    clock,
     world,
     lastCheck: (task) => lastCheck(world, task),
     inProgress: { reads: inProgressReads, find: clusterInProgress },

@@ -3,6 +3,7 @@
  * gone. The plan is that of the whole move, and what is found to be done opens its journal.
  */
 
+import { z } from 'zod'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { BlockedError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
@@ -14,7 +15,6 @@ import { type RunEnd, resume } from '../engine/execute.ts'
 import type { Plan } from '../engine/model.ts'
 import { plan as makePlan, planStep } from '../engine/planner.ts'
 import { rollback } from '../engine/rollback.ts'
-import type { RunContext } from '../engine/session.ts'
 import type { RunState } from '../engine/state.ts'
 import { chartOfBytes } from '../inventory/load.ts'
 import { inPlaceRunbook } from '../inventory/runbook-name.ts'
@@ -24,7 +24,6 @@ import { fromAnyState } from '../library/for-engine.ts'
 import type { Facts } from '../model/facts/facts.ts'
 import { withAccepted } from '../model/steps/finding.ts'
 import { nodesOfRole } from '../model/steps/step.ts'
-import type { World } from '../model/steps/world.ts'
 import { beforeSwitch, catchesUp } from '../moves/checkpoints.ts'
 import { podsAdoptable } from '../moves/in-place/checks.ts'
 import { isIn, placed } from '../rollback/rounds/goal.ts'
@@ -32,7 +31,7 @@ import { canOnlyGoBack, hasRollbackBegun, progressOfRollback } from '../rollback
 import { type FoundMove, findMove } from '../rollback/take-over/find-move.ts'
 import { withFoundChanges } from '../rollback/take-over/found-changes.ts'
 import {
-  type Installed,
+  installedSchema,
   installedSettings,
   readInstalledChart,
   withInstalled,
@@ -45,17 +44,19 @@ import type { Flows } from '../traffic/flows/facts.ts'
 import type { Connections } from './connections.ts'
 import { progressOfSecondMove } from './earlier-releases/second-move.ts'
 import { runOnCluster } from './look-first.ts'
+import type { Context } from './open-run.ts'
 import { inventoryDigest } from './plan-check.ts'
 import { checkCatchUp } from './rollback-checks.ts'
 
 /** In which the run's inventory differs from the person's. */
-export interface AsFound {
-  nodes: string[]
-  lifeboat: string
-  canary: string
+export type AsFound = z.infer<typeof asFoundSchema>
+export const asFoundSchema = z.object({
+  nodes: z.array(z.string()),
+  lifeboat: z.string(),
+  canary: z.string(),
   /** Absent: Cilium is not installed yet. */
-  installed?: Installed
-}
+  installed: installedSchema.exactOptional(),
+})
 
 export function asFound(inventory: Inventory, found: AsFound, chart: ChartSource): Inventory {
   const { lifeboat, canary, installed } = found
@@ -186,11 +187,7 @@ function rolesOf({ nodes, lifeboat: named, canary }: Inventory, facts: Facts): A
 }
 
 /** As `resume`. If a node has to catch up, all go back to flannel first: it is then prepared and proved as the others were. */
-export async function resumeMove(
-  context: RunContext<Facts, World>,
-  state: RunState,
-  until: string | undefined,
-): Promise<RunEnd> {
+export async function resumeMove(context: Context, state: RunState, until: string | undefined): Promise<RunEnd> {
   if (catchesUp(state)) {
     await checkCatchUp(runOnCluster(context, context.world.inventory), state)
     await rollback(context, beforeSwitch.stepId)

@@ -5,15 +5,13 @@ import { rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { z } from 'zod'
-import { InputError } from '../base/errors.ts'
-import { readSaved } from '../base/files/read.ts'
 import { userName } from '../base/user.ts'
 import { isOwnDropIn } from '../cluster/k3s/flag-edits.ts'
 import { writeDurably } from '../engine/durable-file.ts'
 import { inheritedJournal, journalInMemory } from '../engine/inherit.ts'
 import { readJournal } from '../engine/journal.ts'
 import { CLUSTER, toDo } from '../engine/model.ts'
-import { refuseOthers } from '../engine/own-file.ts'
+import { readOwnSaved } from '../engine/own-file.ts'
 import type { JournalRecord } from '../engine/records.ts'
 import type { RunFiles, RunStore, RunSummary } from '../engine/run-store.ts'
 import { foldState, type RunState } from '../engine/state.ts'
@@ -23,28 +21,23 @@ import { runIdSchema } from '../model/facts/names.ts'
 import { inventoryWithoutSecrets } from '../model/facts/secrets.ts'
 import { fileBackups } from '../model/steps/backups.ts'
 import { trialStep } from '../moves/checkpoints.ts'
-import { installedSchema } from '../rollback/take-over/installed-settings.ts'
 import { connect, type Person, systemClock } from './connections.ts'
 import { chartCopyIn, chartName, keepFiles } from './kept-files.ts'
+import { buildForTakeOver } from './needed-builds.ts'
 import { timeId } from './planning.ts'
 import { plannedRun } from './rollback-runs.ts'
-import { asFound, planTakeOver, type TakeOver } from './take-over-plan.ts'
+import { asFound, asFoundSchema, planTakeOver, type TakeOver } from './take-over-plan.ts'
 
 const fileOf = ({ dir }: RunFiles): string => join(dir, 'take-over.json')
 
-const savedSchema = z.object({
+const savedSchema = asFoundSchema.extend({
   format: z.literal(1),
   /** The run that held the locks. */
   succeeds: z.string().exactOptional(),
   idOnNodes: runIdSchema.exactOptional(),
-  nodes: z.array(z.string()),
-  lifeboat: z.string(),
-  canary: z.string(),
-  installed: installedSchema.exactOptional(),
   /** Absent: the run's copy of the chart. */
   repo: z.string().exactOptional(),
 })
-export type Succession = Pick<z.infer<typeof savedSchema>, 'succeeds' | 'idOnNodes'>
 
 /** Reads the cluster, and changes nothing. @param earlier this machine's run of the move */
 export async function readTakeOver(
@@ -72,10 +65,13 @@ export async function readTakeOver(
 export async function inheritedRun(
   store: RunStore,
   written: Inventory,
-  { move, plan, facts, found, inventory, packedChart: chart, asFound, isRollback }: TakeOver,
+  takeOver: TakeOver,
+  { note }: Person,
   earlier?: RunSummary,
 ) {
-  const run = await store.createRun(plan.id, { plan, facts })
+  const { move, plan, facts, found, inventory, packedChart: chart, asFound, isRollback } = takeOver
+  const file = { plan, facts }
+  const run = await store.createRun(plan.id, file)
   const backups = fileBackups(run.backupsDir)
   for (const [node, files] of move.backups) for (const [name, bytes] of files) await backups.put(node, name, bytes)
   if (chart) await backups.put(CLUSTER, chartName, chart)
@@ -97,20 +93,20 @@ export async function inheritedRun(
   ]
   const operator = `${username}@${hostname()}`
   const bytes = await inheritedJournal({ runId: run.runId, plan, operator, found, records, isRollback }, systemClock)
-  return {
-    run,
-    state: foldState(await readJournal(journalInMemory([bytes]))),
-    succession,
-    /** Writes the journal, and works. Until the run has had the locks, it leaves no journal: the cluster may change without it. */
-    async begin<Result>(work: () => Promise<Result>): Promise<Result> {
-      await writeDurably(run.journal.name, bytes)
-      try {
-        return await work()
-      } finally {
-        if (!(await readJournal(run.journal)).some(({ kind }) => kind === 'resumed')) await rm(run.journal.name)
-      }
-    },
+  const state = foldState(await readJournal(journalInMemory([bytes])))
+
+  /** Writes the journal, and works. Until the run has had the locks, it leaves no journal: the cluster may change without it. */
+  async function begin<Result>(work: () => Promise<Result>): Promise<Result> {
+    await buildForTakeOver(facts, note)
+    await writeDurably(run.journal.name, bytes)
+    try {
+      return await work()
+    } finally {
+      if (!(await readJournal(run.journal)).some(({ kind }) => kind === 'resumed')) await rm(run.journal.name)
+    }
   }
+  const takesOver = { ...takeOver, state, isOwn: earlier !== undefined }
+  return { inventory, run, file, plan, state, succession, takesOver, begin }
 }
 
 /** Only the first machine's journal says how the LoadBalancer addresses moved. */
@@ -133,28 +129,16 @@ async function recordOfBefore(from: RunFiles, { records }: RunState, to: RunFile
 
 function savedOf(run: RunFiles): z.infer<typeof savedSchema> | null {
   if (!existsSync(fileOf(run))) return null
-  try {
-    return savedSchema.parse(JSON.parse(readSaved(fileOf(run), refuseOthers).toString()))
-  } catch (cause) {
-    if (cause instanceof InputError) throw cause
-    throw new InputError(
-      `${fileOf(run)} is damaged`,
-      {
-        next: `Delete the folder ${run.dir}. Then run the command again: it reads the state of the move from the cluster, and takes over`,
-      },
-      cause,
-    )
-  }
+  const next = `Delete the folder ${run.dir}. Then run the command again: it reads the state of the move from the cluster, and takes over`
+  const parse = (bytes: Buffer) => savedSchema.parse(JSON.parse(bytes.toString()))
+  return readOwnSaved(fileOf(run), parse, () => `${fileOf(run)} is damaged`, next)
 }
 
 /** Whether the run has Cilium's settings from the cluster, and not from the inventory. */
 export const goesByRelease = (run: RunFiles): boolean => savedOf(run)?.installed !== undefined
 
 /** For a run that continues. null: it has taken no other over. */
-export function successionOf(
-  run: RunFiles,
-  written: Inventory,
-): { succession: Succession; inventory: Inventory } | null {
+export function successionOf(run: RunFiles, written: Inventory) {
   const saved = savedOf(run)
   if (saved === null) return null
   const chart = saved.repo === undefined ? packedChart(chartCopyIn(run.backupsDir)) : { repo: saved.repo }

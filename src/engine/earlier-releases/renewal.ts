@@ -3,7 +3,6 @@
 import { messageOf } from '../../base/errors.ts'
 import { toolVersion } from '../../base/version.ts'
 import { allEnded } from '../all-ended.ts'
-import { isEarlierRelease } from '../formats.ts'
 import type { Target } from '../model.ts'
 import type { Session } from '../session.ts'
 import { notUndone } from '../state.ts'
@@ -13,7 +12,7 @@ import { undoerOf } from './steps.ts'
 const timeoutMs = 60_000
 
 /** For each step and target with a change in force that has a renewal. */
-const renewals = <Facts, World>({ context, steps, state }: Session<Facts, World>) =>
+const renewals = ({ context, steps, state }: Session) =>
   [...state().steps.values()].flatMap(({ stepId, tasks }) => {
     const renewal = undoerOf(context.plan, steps, stepId)?.operation.renewal
     return [...tasks.values()].flatMap((task) => {
@@ -26,8 +25,8 @@ const renewals = <Facts, World>({ context, steps, state }: Session<Facts, World>
  * Renews on these targets, which must be locked.
  * @param ifFailed nothing may block a rollback, so a rollback only notes a failure
  */
-export async function renew<Facts, World>(
-  session: Session<Facts, World>,
+export async function renew(
+  session: Session,
   isWanted: (target: Target) => boolean,
   ifFailed: 'end' | 'note',
 ): Promise<void> {
@@ -52,17 +51,5 @@ export async function renew<Facts, World>(
       const key = `not renewed ${stepId} ${target} ${session.context.clock.nowMs()}`
       await note(session, { stepId, target }, key, `${target}: ${what} failed: ${messageOf(trouble.error)}`)
     }
-  }
-}
-
-/** Says which of these nodes may still run an earlier release's program. */
-export async function noteUnrenewed<Facts, World>(
-  session: Session<Facts, World>,
-  down: readonly Target[],
-): Promise<void> {
-  if (!isEarlierRelease(session.context.plan.toolVersion)) return
-  for (const { stepId, target, renewal } of renewals(session).filter((one) => down.includes(one.target))) {
-    const message = `${target} is down, and may have ${renewal.of} of an earlier release. The next resume or rollback that reaches ${target} replaces it`
-    await note(session, { stepId, target }, `down ${stepId} ${target} ${session.context.clock.nowMs()}`, message)
   }
 }
