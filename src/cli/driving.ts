@@ -64,7 +64,7 @@ export async function drive(
       interrupts,
       ...(breakLock === undefined ? {} : { breakNonce: breakLock }),
     })
-    await renderer.close()
+    renderer.close?.()
     const end = await endOf(job)
     write(json ? outagesJson(end) : runEndText(end, terminal.width))
     if (lastTable !== '') write(lastTable)
@@ -75,7 +75,7 @@ export async function drive(
     const rules = error instanceof FindingsError ? entriesOf(error.findings.filter(isBlocking)) : []
     throw printLast(error, `${rules.map((entry) => `  rule: ${entry}\n`).join('')}${interrupted}${lastTable}`)
   } finally {
-    await renderer.close()
+    renderer.close?.()
     // A journal that can't be read must not hide the error that ended the run.
     const state = await readJournal(run.journal)
       .then(foldState)

@@ -4,7 +4,6 @@ import type { EngineEvent } from '../engine/operator.ts'
 import { printedFindingSchema } from '../engine/records.ts'
 import { otherId } from '../model/steps/finding.ts'
 import type { Now, Renderer } from './renderer.ts'
-import { drawsNothing } from './renderer.ts'
 
 const stepId = z.string()
 const target = z.string()
@@ -136,6 +135,5 @@ export function jsonRenderer(write: (text: string) => void, now: Now): Renderer 
       eventLineSchema(event.kind).parse(JSON.parse(line))
       write(line)
     },
-    ...drawsNothing,
   }
 }

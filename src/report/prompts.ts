@@ -30,21 +30,14 @@ export interface Ask {
 export function guidedOperator(options: {
   ask: Ask
   write: (text: string) => void
-  renderer: Pick<Renderer, 'pause' | 'resume'>
+  renderer: Pick<Renderer, 'paused'>
   plan: Plan
   text: TextOptions
   /** What a rollback of everything would do now. */
   rollbackPreview: () => Promise<{ text: string; costs: readonly string[] }>
 }): Operator {
   const { ask, write, renderer, plan, text, rollbackPreview } = options
-  const paused = async <T>(question: () => Promise<T>): Promise<T> => {
-    await renderer.pause()
-    try {
-      return await question()
-    } finally {
-      await renderer.resume()
-    }
-  }
+  const { paused = (question) => question() } = renderer
   /** The steps that the last answer covers. */
   let agreed: readonly string[] = []
   /** The harms that the preview of a rollback has named. */

@@ -3,15 +3,15 @@ import { visible } from '../base/visible.ts'
 import type { EngineEvent } from '../engine/operator.ts'
 import { eventText, waitingFor } from './event-text.ts'
 import { stepHeadings } from './step-headings.ts'
+import { clockTime } from './times.ts'
 
 /** Shows the progress of a run. The engine never waits for it. */
 export interface Renderer {
   handle(event: EngineEvent): void
   /** Stops drawing while a question is on the screen. */
-  pause(): Promise<void>
-  resume(): Promise<void>
+  paused?<Answer>(question: () => Promise<Answer>): Promise<Answer>
   /** Releases the screen. */
-  close(): Promise<void>
+  close?(): void
 }
 
 /** Milliseconds since the epoch. */
@@ -39,7 +39,7 @@ export function plainRenderer(write: (text: string) => void, now: Now, until?: s
   let isInRounds = false
 
   const line = (text: string, indent = '') => {
-    for (const part of text.split('\n')) write(`${new Date(now()).toISOString().slice(11, 19)}  ${indent}${part}\n`)
+    for (const part of text.split('\n')) write(`${clockTime(now())}  ${indent}${part}\n`)
   }
   /** Says `text` when it is news, and otherwise only `again`. */
   const wait = (key: string, { text, gist, again }: Wait, leftMs: number | undefined) => {
@@ -80,11 +80,8 @@ export function plainRenderer(write: (text: string) => void, now: Now, until?: s
       if (text !== null) line(text, isWithinStep(event) ? '  ' : '')
     }
   }
-  return { handle, ...drawsNothing }
+  return { handle }
 }
-
-const nothing = async (): Promise<void> => {}
-export const drawsNothing = { pause: nothing, resume: nothing, close: nothing }
 
 function isWithinStep({ kind }: EngineEvent): boolean {
   return /^(task|undo|wave)-|^(drift|node-awaited|gate-passed|recorded)$/.test(kind)

@@ -36,8 +36,10 @@ function scripted(answers: (string | null)[], plan = planFixture) {
     },
     write: (text) => log.push(text),
     renderer: {
-      pause: async () => void log.push('<pause>'),
-      resume: async () => void log.push('<resume>'),
+      paused(question) {
+        log.push('<pause>')
+        return question().finally(() => log.push('<resume>'))
+      },
     },
     plan,
     rollbackPreview: async () => ({ text: 'what a rollback does', costs: ['a harm of the preview'] }),

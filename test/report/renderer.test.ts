@@ -91,7 +91,7 @@ test('a step with nothing to do is shown only if the run finds work for it', asy
       renderer.handle({ kind: 'step-started', step: { ...step, targets: ['s1'] } })
       for (const event of events) renderer.handle(event)
       renderer.handle({ kind: 'checkpoint', stepId: step.stepId })
-      await renderer.close()
+      renderer.close?.()
     }
     return Object.values(texts).map((text) => stripVTControlCharacters(text))
   }
@@ -109,7 +109,7 @@ test('live: a task that is interrupted gets no check mark, and neither does its 
   renderer.handle({ kind: 'task-started', stepId, target: 's1', taskId: 't', summary: 'stop K3s', timeoutMs: 1000 })
   await expect.poll(() => text).toContain('stop K3s')
   renderer.handle({ kind: 'stopped', reason: 'stopped at once' })
-  await renderer.close()
+  renderer.close()
   expect(stripVTControlCharacters(text)).toContain('stop K3s: not finished')
   expect(text).not.toContain('✔')
 })
@@ -146,7 +146,7 @@ test('live: each step ends as a list of how its targets ended, and the cursor is
   })
   const renderer = liveRenderer(stream as unknown as NodeJS.WriteStream, Date.now)
   for (const event of history) renderer.handle(event)
-  await renderer.close()
+  renderer.close()
   const shown = stripVTControlCharacters(text)
   for (const line of ['✔ s1: done after 7.2 s', '✔ s2: no change needed', '✖ s3: UNKNOWN RESULT: connection lost']) {
     expect(shown).toContain(line)
@@ -176,11 +176,47 @@ test('live: a step on a hundred nodes is a count, the first nodes at work, and t
   renderer.handle({ kind: 'task-said', stepId, target: 'a61', message: 'waiting for its heartbeat' })
   renderer.handle({ kind: 'task-failed', stepId, target: 'a90', error: 'exit 1', inDoubt: false })
   await expect.poll(() => stripVTControlCharacters(text)).toContain('60 of 100 nodes done, 1 failed, 29 in progress')
-  await renderer.close()
+  renderer.close()
   const shown = stripVTControlCharacters(text)
-  expect(shown).toContain('a61: waiting for its heartbeat')
+  expect(shown).toMatch(/a61: restart.*\n +waiting for its heartbeat/)
   expect(shown).toContain('✖ 60 of 100 nodes done, 1 failed')
-  expect([...new Set(shown.match(/\ba\d+\b/g))]).toEqual(['a90', 'a61', 'a62', 'a63', 'a64'])
+  expect([...new Set(shown.match(/\ba\d+\b/g))]).toEqual(['a90', 'a61', 'a62', 'a63', 'a64', 'a65'])
+})
+
+function onTerminal() {
+  const stream = Object.assign(new PassThrough(), { isTTY: true, columns: 120, rows: 40 })
+  let text = ''
+  stream.on('data', (part: Buffer) => (text += part.toString()))
+  const renderer = liveRenderer(stream as unknown as NodeJS.WriteStream, Date.now)
+  renderer.handle({ kind: 'run-started', runId: 'r1', plan: planFixture, resumed: false })
+  return { renderer, shown: () => stripVTControlCharacters(text) }
+}
+
+test('live: what ends during a question is printed after its answer', async () => {
+  const { renderer, shown } = onTerminal()
+  renderer.handle({ kind: 'step-started', step: servers })
+  renderer.handle({ kind: 'task-started', stepId, target: 's2', taskId: 't', summary: 'stop K3s', timeoutMs: 1000 })
+  await renderer.paused(async () => {
+    const before = shown()
+    renderer.handle({ kind: 'task-done', stepId, target: 's1', durationMs: 5 })
+    await new Promise(setImmediate)
+    expect(shown()).toBe(before)
+  })
+  await expect.poll(shown).toMatch(/✔ s1: done after 5 ms.*s2: stop K3s/s)
+  renderer.close()
+})
+
+test('live: in a round, a node gets its check mark after its last step', async () => {
+  const { renderer, shown } = onTerminal()
+  const steps = ['first', 'second'].map((id) => ({ stepId: id, targets: ['s1', 's2'] }))
+  renderer.handle({ kind: 'round-started', title: 'Switch back', steps })
+  for (const about of steps.flatMap(({ stepId, targets }) => targets.map((target) => ({ stepId, target })))) {
+    renderer.handle({ kind: 'undo-started', ...about, taskId: 'u', how: 'undone', timeoutMs: 1000 })
+    if (about.stepId === 'first' || about.target === 's1')
+      renderer.handle({ kind: 'undo-done', ...about, durationMs: 5 })
+  }
+  renderer.close()
+  await expect.poll(shown).toMatch(/Switch back\n {2}✔ s1\n {2}. s2: not finished\n$/)
 })
 
 test('a long wait shows its first two reasons, and where the rest is', () => {
