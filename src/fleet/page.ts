@@ -1,5 +1,5 @@
 /** The fleet as one HTML file. Every cluster is in it, also without its script. */
-import { frame } from '../report/html/frame.ts'
+import { figuresMarkup, frame, withContents } from '../report/html/frame.ts'
 import { html, htmlTable, type Markup } from '../report/html/html.ts'
 import { type State, states } from './model.ts'
 import { type ClusterStatus, countStates, type FleetStatus, type Group, timeText } from './status.ts'
@@ -97,18 +97,20 @@ function summary(status: FleetStatus): Markup {
   const sum = (...which: State[]): string =>
     which.reduce((all, state) => all + (counts[state] ?? 0), 0).toLocaleString('en')
   const begun = clusters.filter(({ state, run }) => state === 'held' && run?.hasChanges).length
+  const underWay = sum('moving', 'rolling-back', 'stopped', 'trial')
+  const unchanged = sum('rolled-back', 'approved', 'planned', 'new')
   const key = [
-    ['Moved', sum('moved'), `of ${clustersText(clusters.length)}`],
-    ['Under way', sum('moving', 'rolling-back', 'stopped', 'trial'), `${sum('trial')} in the trial`],
-    ['Held', sum('held'), `${begun} with a run that has begun`],
-    ['Unchanged', sum('rolled-back', 'approved', 'planned', 'new'), `${sum('rolled-back')} rolled back`],
+    { name: 'Moved', value: sum('moved'), note: `of ${clustersText(clusters.length)}` },
+    { name: 'Under way', value: underWay, note: `${sum('trial')} in the trial` },
+    { name: 'Held', value: sum('held'), note: `${begun} with a run that has begun` },
+    { name: 'Unchanged', value: unchanged, note: `${sum('rolled-back')} rolled back` },
   ]
   const tone = { idle: counts.held ? 'open' : 'good', running: 'running', paused: 'undone', stopped: 'open' }[
     status.state
   ]
   return html`<header><p class="kind">Fleet, as of ${timeText(status.at)}</p><h1>${status.fleet}</h1>
 <p class="outcome ${tone} ${status.reason === null ? '' : 'long'}">${fleetStateText(status)}</p>
-<dl class="key">${key.map(([title = '', figure = '', note = '']) => html`<div><dt>${title}</dt><dd>${figure}</dd><dd class="note">${note}</dd></div>`)}</dl>
+${figuresMarkup(key)}
 ${bar(counts, clusters.length || 1)}
 <ul class="legend">${states.map((state) => (counts[state] ? html`<li>${swatch(state)}${countsText({ [state]: counts[state] })}</li>` : null))}</ul></header>`
 }
@@ -137,7 +139,7 @@ function waves({ clusters }: FleetStatus): Markup {
   const all = [...Map.groupBy(begun, ({ wave }) => wave ?? 0)].sort(([a], [b]) => b - a)
   const largest = Math.max(...all.map(([, own]) => own.length))
   const rows = all.map(([wave, own]) => [wave, countsText(countStates(own)), bar(countStates(own), largest)])
-  const columns = [{ title: 'Wave' }, { title: 'Clusters' }, { title: 'Size' }]
+  const columns = ['Wave', 'Clusters', 'Size']
   if (rows.length === 0) return html`<p>No wave has begun.</p>`
   const earlier = html`<details><summary>${rows.length - 10} earlier waves</summary>${htmlTable('Earlier waves', columns, rows.slice(10))}</details>`
   return html`${htmlTable('The latest first', columns, rows.slice(0, 10))}${rows.length > 10 ? earlier : null}`
@@ -154,30 +156,22 @@ ${warnings.slice(0, 50).map(({ text, clusters }) => html`<p class="missing">Warn
 }
 
 export function fleetPage(status: FleetStatus): string {
-  const titles = (...names: string[]) => names.map((title) => ({ title }))
   const workers = status.workers.map((one) => [one.name, one.host, one.jobs, workerText(one)])
   const decisions = status.decisions
     .toReversed()
     .map(({ at, by, what, plans }) => [timeText(at), by, what, namesText(Object.keys(plans), 3)])
-  const sections = [
-    ['all', 'Clusters', clusterTable(status)],
-    ['waves', 'Waves', waves(status)],
-    [
-      'groups',
-      'Groups',
-      html`<p>All plans of a group make the same changes. One approval covers them.</p>${status.groups.map(group)}`,
-    ],
-    [
-      'workers',
-      'Workers',
-      htmlTable('Each worker has the run folders of its clusters', titles('Worker', 'Host', 'Jobs', 'State'), workers),
-    ],
-    ['decisions', 'Decisions', htmlTable('The latest first', titles('When', 'Who', 'What', 'Clusters'), decisions)],
-  ] as const
+  const groups = html`<p>All plans of a group make the same changes. One approval covers them.</p>${status.groups.map(group)}`
+  const folders = 'Each worker has the run folders of its clusters'
   const next = nextSteps(status).map(([why, command]) => html`<li>${why}: <code>${command}</code></li>`)
-  const body = html`${summary(status)}
-<nav aria-label="Contents"><ol>${sections.map(([id, title]) => html`<li><a href="#${id}">${title}</a></li>`)}</ol></nav>
-<main>${next.length === 0 ? null : html`<h2>What you can do</h2><ul class="next">${next}</ul>`}
-${sections.map(([id, title, content]) => html`<section id="${id}"><h2>${title}</h2>${content}</section>\n`)}</main>`
-  return frame(`Fleet ${status.fleet}`, body, script, style)
+  const main = withContents(
+    [
+      ['all', 'Clusters', clusterTable(status)],
+      ['waves', 'Waves', waves(status)],
+      ['groups', 'Groups', groups],
+      ['workers', 'Workers', htmlTable(folders, ['Worker', 'Host', 'Jobs', 'State'], workers)],
+      ['decisions', 'Decisions', htmlTable('The latest first', ['When', 'Who', 'What', 'Clusters'], decisions)],
+    ],
+    next.length === 0 ? null : html`<h2>What you can do</h2><ul class="next">${next}</ul>`,
+  )
+  return frame(`Fleet ${status.fleet}`, html`${summary(status)}${main}`, script, style)
 }

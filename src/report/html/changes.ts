@@ -19,11 +19,9 @@ import type { ReportData } from './report-data.ts'
 export function changeSection({ plan, journal }: ReportData): Markup {
   const state = foldState(journal)
   const steps = plan.steps.filter(mayChange)
-  return html`<section id="changes"><h2>Changes</h2>
-<p class="quiet">Changes as planned. Secrets are masked. Folded parts are not printed: open them first.</p>
+  return html`<p class="quiet">Changes as planned. Secrets are masked. Folded parts are not printed: open them first.</p>
 ${steps.map((step) => stepMarkup(step, stepNumber(plan, step.stepId), state))}
-${rollbackMarkup(rollbackOnlySteps(plan))}
-</section>`
+${rollbackMarkup(rollbackOnlySteps(plan))}`
 }
 
 function rollbackMarkup(steps: readonly PlannedStep[]): Markup | null {

@@ -13,12 +13,10 @@ import type { Measured, ReportData } from './report-data.ts'
 /** The diagnosis before and after the run, and the findings of the run's checks. */
 export function findingSection(data: ReportData): Markup {
   const { baseline, verification } = data
-  return html`<section id="findings"><h2>Findings</h2>
-${changes(data.comparison?.workloads ?? [])}
+  return html`${changes(data.comparison?.workloads ?? [])}
 ${baseline === null ? notDiagnosed : measuredFindings('Before', baseline)}
 ${verification === null ? null : measuredFindings('After', verification)}
-${checks(data)}
-</section>`
+${checks(data)}`
 }
 
 const notDiagnosed = notMeasured(

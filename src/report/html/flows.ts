@@ -82,8 +82,7 @@ ${leftOut.map((one) => html`<p>The list of dropped flows may be incomplete: ${on
 }
 
 /** The cluster's own traffic, before and on Cilium. */
-export function flowSection({ flows }: ReportData): Markup {
-  return html`<section id="flows"><h2>Flows</h2>
-${flows === null ? html`<p>Flows were not compared. The comparison needs a move in place that was planned after migrate baseline, and a check after the switch to Cilium.</p>` : compared(flows)}
-</section>`
-}
+export const flowSection = ({ flows }: ReportData): Markup =>
+  flows === null
+    ? html`<p>Flows were not compared. The comparison needs a move in place that was planned after migrate baseline, and a check after the switch to Cilium.</p>`
+    : compared(flows)

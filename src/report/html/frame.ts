@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { html, Markup } from './html.ts'
+import { html, Markup, type Part } from './html.ts'
 import { style as ofReport } from './style.ts'
 
 const allowed = (text: string) => `'sha256-${createHash('sha256').update(text).digest('base64')}'`
@@ -29,4 +29,23 @@ ${script === '' ? null : html`<script>${new Markup(script)}</script>\n`}</body>
 </html>
 `
   return text
+}
+
+/** The sections of a page, below links to them. @param first stands before them */
+export const withContents = (
+  sections: readonly [id: string, title: string, content: Part][],
+  first: Part = null,
+) => html`
+<nav aria-label="Contents"><ol>${sections.map(([id, title]) => html`<li><a href="#${id}">${title}</a></li>`)}</ol></nav>
+<main>${first}
+${sections.map(([id, title, content]) => html`<section id="${id}"><h2>${title}</h2>\n${content}\n</section>\n`)}</main>
+`
+
+export const figuresMarkup = (figures: readonly KeyFigure[]): Markup =>
+  html`<dl class="key">${figures.map(({ name, value, note }) => html`<div><dt>${name}</dt> <dd>${value}</dd> <dd class="note">${note}</dd></div> `)}</dl>`
+
+export interface KeyFigure {
+  name: string
+  value: Part
+  note: Part
 }

@@ -37,14 +37,14 @@ function escaped(text: string): string {
   return visibleLines(text).replace(/[&<>"']/g, (character) => entities[character] ?? character)
 }
 
-type Column = string | { title: string; isNumber?: true }
+type Column = string | { title: string; isNumber: true }
 
 /** A column that is aligned right, with digits of one width. */
 export const numeric = (title: string): Column => ({ title, isNumber: true })
 
 /** A table that scrolls in its own box. The first cell of a row is its heading. */
 export function htmlTable(caption: string, columns: readonly Column[], rows: readonly (readonly Part[])[]): Markup {
-  const heads = columns.map((column) => (typeof column === 'string' ? { title: column } : column))
+  const heads = columns.map((column) => (typeof column === 'string' ? { title: column, isNumber: false } : column))
   const kind = (index: number) => (heads[index]?.isNumber ? 'number' : 'text')
   const cells = (row: readonly Part[]) =>
     row.map((part, index) =>

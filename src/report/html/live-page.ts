@@ -5,9 +5,9 @@ import { journalLine } from '../journal-text.ts'
 import { listedSteps, rollbackTitle, stepNumber } from '../plan-summary.ts'
 import { isShown } from '../run-history.ts'
 import { dateAndTime } from '../times.ts'
-import { frame } from './frame.ts'
+import { figuresMarkup, frame, type KeyFigure } from './frame.ts'
 import { html, Markup, notMeasured } from './html.ts'
-import { downtimes, figuresMarkup, type KeyFigure, outcomeOf, took } from './summary.ts'
+import { downtimes, outcomeOf, took } from './summary.ts'
 import { timelineFigure } from './timeline.ts'
 
 /** A run as it goes on. */

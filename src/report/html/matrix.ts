@@ -27,18 +27,14 @@ const shownLooks = Object.keys(looks) as Look[]
 /** Connectivity before and after in one picture, with the changes highlighted. */
 export function matrixSection(data: ReportData): Markup {
   const source = lastCells(data)
-  return html`<section id="connectivity"><h2>Connectivity</h2>
-${source === null ? missing() : matrixFigure(source.cells, source.from)}
-</section>`
+  return source === null ? missing : matrixFigure(source.cells, source.from)
 }
 
-function missing(): Markup {
-  return notMeasured(
-    'Connectivity was not measured.',
-    'A run records connectivity before its first change. To measure for longer, make a baseline before the run:',
-    'migrate baseline --duration 10m',
-  )
-}
+const missing = notMeasured(
+  'Connectivity was not measured.',
+  'A run records connectivity before its first change. To measure for longer, make a baseline before the run:',
+  'migrate baseline --duration 10m',
+)
 
 /** The newest comparison of the pairs: that of `verify`, or else that of the run. */
 export function lastCells({ baseline, verification, comparison, before, after }: ReportData) {

@@ -8,7 +8,7 @@ import { clockTime } from '../times.ts'
 import { figure, isNarrow, type Picture, shortened } from './figure.ts'
 import { html, htmlTable, type Markup, notMeasured, numeric } from './html.ts'
 import type { ReportData } from './report-data.ts'
-import { axisOf, pauseMarks, place, timeScale } from './time-axis.ts'
+import { rowsOverTime } from './time-axis.ts'
 
 /** Pairs in the picture. The table has all. */
 const mostShown = 60
@@ -21,10 +21,8 @@ const unmeasured = notMeasured(
 /** Announced and measured outages, by step and by pair. */
 export function outageSection(data: ReportData): Markup {
   const steps = stepOutages(data.plan, data.journal, data.pairs, data.beforehand)
-  return html`<section id="outages"><h2>Interruptions</h2>
-${steps.length === 0 ? html`<p>No step announced an interruption, and none was measured.</p>` : stepTable(steps)}
-${data.pairs.length === 0 ? unmeasured : [podTable(data), pairFigure(data)]}
-</section>`
+  return html`${steps.length === 0 ? html`<p>No step announced an interruption, and none was measured.</p>` : stepTable(steps)}
+${data.pairs.length === 0 ? unmeasured : [podTable(data), pairFigure(data)]}`
 }
 
 function stepTable(steps: readonly StepOutage[]): Markup {
@@ -107,13 +105,17 @@ function podTable({ pairs }: ReportData): Markup {
 /** Names are left of their bars, or above them on a narrow screen. */
 function pairPicture(cut: readonly PairOutages[], history: RunHistory, width: number): Picture {
   const narrow = isNarrow(width)
-  const axis = axisOf(history, width)
-  const marginLeft = narrow ? 4 : 360
-  const marginRight = narrow ? 105 : 130
+  const rows = cut.map(({ id }) => id)
+  const { frame, pauses, place } = rowsOverTime(history, rows, {
+    width,
+    height: (Math.max(1, cut.length) + (narrow ? 1 : 0)) * (narrow ? 32 : 18) + 66,
+    marginLeft: narrow ? 4 : 360,
+    marginRight: narrow ? 105 : 130,
+  })
   const bars = cut.flatMap(({ id, outages, longestMs }) =>
     outages.map((outage, index) => ({
       row: id,
-      ...place(axis, outage.startMs, outage.startMs + outage.lengthMs),
+      ...place(outage.startMs, outage.startMs + outage.lengthMs),
       // Only beside the last one: labels of outages that follow closely would lie on each other.
       text: index < outages.length - 1 ? '' : lengthsText(outages, longestMs),
       colour: outage.endMs === null ? 'var(--bad)' : 'var(--away)',
@@ -121,33 +123,15 @@ function pairPicture(cut: readonly PairOutages[], history: RunHistory, width: nu
     })),
   )
   const gaps = cut.flatMap(({ id, unmeasured }) =>
-    unmeasured.map(({ startMs, endMs }) => ({ row: id, ...place(axis, startMs, endMs) })),
+    unmeasured.map(({ startMs, endMs }) => ({ row: id, ...place(startMs, endMs) })),
   )
-  const rowHeight = narrow ? 32 : 18
   return {
-    width,
-    height: (Math.max(1, cut.length) + (narrow ? 1 : 0)) * rowHeight + 66,
-    marginLeft,
-    marginRight,
-    marginTop: 26,
-    marginBottom: 40,
-    x: timeScale(axis),
-    y: {
-      type: 'band',
-      domain: cut.map(({ id }) => id),
-      label: null,
-      tickSize: 0,
-      tickFormat: (id: string) => shortened(id, marginLeft - 8),
-      // The first name needs room below the labels of pauses.
-      ...(narrow ? { axis: null, paddingOuter: 0.7 } : {}),
-      paddingInner: narrow ? 0.66 : 0.35,
-    },
+    ...frame,
+    // The first name needs room below the labels of pauses.
+    y: narrow ? { ...frame.y, axis: null, paddingOuter: 0.7, paddingInner: 0.66 } : frame.y,
     marks: [
-      Plot.gridX(
-        axis.ticks.map(({ at }) => at),
-        { stroke: 'var(--line)' },
-      ),
-      ...pauseMarks(axis, history.pauses, width - marginLeft - marginRight),
+      Plot.gridX({ ticks: frame.x.ticks, stroke: 'var(--line)' }),
+      pauses,
       Plot.barX(gaps, { x1: 'x1', x2: 'x2', y: 'row', fill: 'var(--gap)' }),
       Plot.barX(bars, { x1: 'x1', x2: 'x2', y: 'row', fill: 'colour', title: 'title' }),
       Plot.text(bars, { x: 'x2', y: 'row', text: 'text', textAnchor: 'start', dx: 4, fill: 'var(--ink)' }),

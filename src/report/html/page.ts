@@ -3,7 +3,7 @@ import { dateAndTime } from '../times.ts'
 import { changeSection } from './changes.ts'
 import { findingSection } from './findings.ts'
 import { flowSection } from './flows.ts'
-import { frame } from './frame.ts'
+import { frame, withContents } from './frame.ts'
 import { html, type Markup, type Part } from './html.ts'
 import { matrixSection } from './matrix.ts'
 import { outageSection } from './outages.ts'
@@ -13,35 +13,19 @@ import type { ReportData } from './report-data.ts'
 import { summary } from './summary.ts'
 import { timelineSection } from './timeline.ts'
 
-const contents = [
-  ['story', 'Timeline'],
-  ['outages', 'Interruptions'],
-  ['connectivity', 'Connectivity'],
-  ['flows', 'Flows'],
-  ['policies', 'Policies'],
-  ['rejects', 'Refused packets'],
-  ['findings', 'Findings'],
-  ['changes', 'Changes'],
-] as const
-
 /** A single file without scripts, fonts or pictures from elsewhere. */
 export function reportPage(data: ReportData): string {
-  return frame(
-    `${data.plan.cluster}: run ${data.runId}`,
-    html`${summary(data)}
-<nav aria-label="Contents"><ol>${contents.map(([id, title]) => html`<li><a href="#${id}">${title}</a></li>`)}</ol></nav>
-<main>
-${timelineSection(data)}
-${outageSection(data)}
-${matrixSection(data)}
-${flowSection(data)}
-${policySection(data)}
-${rejectSection(data)}
-${findingSection(data)}
-${changeSection(data)}
-</main>
-${provenance(data)}`,
-  )
+  const main = withContents([
+    ['story', 'Timeline', timelineSection(data)],
+    ['outages', 'Interruptions', outageSection(data)],
+    ['connectivity', 'Connectivity', matrixSection(data)],
+    ['flows', 'Flows', flowSection(data)],
+    ['policies', 'Policies', policySection(data)],
+    ['rejects', 'Refused packets', rejectSection(data)],
+    ['findings', 'Findings', findingSection(data)],
+    ['changes', 'Changes', changeSection(data)],
+  ])
+  return frame(`${data.plan.cluster}: run ${data.runId}`, html`${summary(data)}${main}${provenance(data)}`)
 }
 
 /** Where the numbers on the page come from. */

@@ -5,12 +5,9 @@ import type { ReportData } from './report-data.ts'
 
 /** NetworkPolicies that kube-router and Cilium read differently. Connections that open come first. */
 export function policySection({ policies }: ReportData): Markup {
-  return html`<section id="policies"><h2>Policies</h2>
-${policies === null ? html`<p>Not compared: this run does not lead from kube-router to Cilium, or another version of migrate made its plan.</p>` : compared(policies)}
-</section>`
-}
-
-function compared({ differences, unchanged, incomplete }: NonNullable<ReportData['policies']>): Markup {
+  if (policies === null)
+    return html`<p>Not compared: this run does not lead from kube-router to Cilium, or another version of migrate made its plan.</p>`
+  const { differences, unchanged, incomplete } = policies
   const of = (effect: PolicyDifference['effect']) => differences.filter((one) => one.effect === effect)
   return html`<p>kube-router before the run, compared with Cilium: ${unchanged} connections did not change.</p>
 ${differenceTable('Opened: refused by kube-router, allowed by Cilium', of('opens'))}

@@ -26,12 +26,10 @@ export function rejectSection(data: ReportData): Markup {
   })
   const lacking = (when: string, how: string, command: string) =>
     notMeasured(`Refused packets were not measured ${when} this run.`, how, `migrate ${command} --duration 10m`)
-  return html`<section id="rejects"><h2>Refused packets</h2>
-${measured.length === 0 ? null : rejectFigure(measured)}
+  return html`${measured.length === 0 ? null : rejectFigure(measured)}
 ${baseline === null ? lacking('before', 'To measure them, make a baseline before the next run:', 'baseline') : null}
 ${verification === null ? lacking('after', 'To measure them now:', baseline === null ? 'baseline' : 'verify') : null}
-${before && after && htmlTable('Counted by the run before its first change and at its end', ['On all nodes', numeric('Before'), numeric('At the end')], ruleRows({ before: countEvidence(before), now: countEvidence(after) }))}
-</section>`
+${before && after && htmlTable('Counted by the run before its first change and at its end', ['On all nodes', numeric('Before'), numeric('At the end')], ruleRows({ before: countEvidence(before), now: countEvidence(after) }))}`
 }
 
 interface MeasuredTime {

@@ -12,7 +12,8 @@ import { activeMs, runHistory } from '../run-history.ts'
 import { standing } from '../status-text.ts'
 import { capitalised } from '../table.ts'
 import { fromTo } from '../times.ts'
-import { html, type Markup, type Part } from './html.ts'
+import { figuresMarkup, type KeyFigure } from './frame.ts'
+import { html, type Markup } from './html.ts'
 import { countCells, lastCells } from './matrix.ts'
 import type { ReportData } from './report-data.ts'
 
@@ -78,15 +79,6 @@ export function outcomeOf(state: RunState): Markup {
   const outcome = standing(state)
   const sort = state.finished === 'done' ? 'good' : state.finished === 'rolled-back' ? 'undone' : 'open'
   return html`<p class="outcome ${sort}"><b>${capitalised(outcome)}</b></p>`
-}
-
-export const figuresMarkup = (figures: readonly KeyFigure[]): Markup =>
-  html`<dl class="key">${figures.map(({ name, value, note }) => html`<div><dt>${name}</dt> <dd>${value}</dd> <dd class="note">${note}</dd></div> `)}</dl>`
-
-export interface KeyFigure {
-  name: string
-  value: Part
-  note: Part
 }
 
 /** @param nowMs the time, while the run goes on */

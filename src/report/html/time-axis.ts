@@ -2,10 +2,9 @@ import * as Plot from '@observablehq/plot'
 import { duration } from '../../base/duration.ts'
 import { visible } from '../../base/visible.ts'
 import type { Pause, RunHistory } from '../run-history.ts'
-import { isNarrow } from './figure.ts'
+import { isNarrow, shortened } from './figure.ts'
 
-/** Positions of times in a picture of a run. Long pauses are shortened, to leave room for the rest. */
-type TimeAxis = ReturnType<typeof timeAxis>
+type Size = 'width' | 'height' | 'marginLeft' | 'marginRight'
 
 interface Span {
   fromMs: number
@@ -23,6 +22,7 @@ export const roundStep = (lengthMs: number, most: number): number =>
   1000 * (stepsS.find((seconds) => lengthMs / 1000 / seconds <= most) ?? 86_400)
 
 /**
+ * Positions of times in a picture of a run. Long pauses are shortened, to leave room for the rest.
  * @param pauses in order, not overlapping, within the whole
  * @param tickCount highest number of ticks
  */
@@ -66,29 +66,6 @@ function spansBetween(whole: Span, cut: readonly Span[]): Span[] {
 
 const clock = (ms: number, stepMs: number) => new Date(ms).toISOString().slice(11, stepMs < 60_000 ? 19 : 16)
 
-/** The same time is at the same position in all pictures with the same width and margins. */
-export function axisOf(history: RunHistory, width: number): TimeAxis {
-  return timeAxis(history, history.pauses, isNarrow(width) ? 4 : 8)
-}
-
-/** Options for Plot's scale. */
-export function timeScale(axis: TimeAxis) {
-  return {
-    domain: [0, axis.length],
-    ticks: axis.ticks.map(({ at }) => at),
-    tickFormat: (at: number) => axis.ticks.find((tick) => tick.at === at)?.label ?? '',
-    label: 'UTC',
-    labelAnchor: 'right' as const,
-    labelArrow: 'none' as const,
-    labelOffset: 26,
-  }
-}
-
-export const place = (axis: TimeAxis, fromMs: number, untilMs: number) => ({
-  x1: axis.at(fromMs),
-  x2: axis.at(untilMs),
-})
-
 /** About how wide a text of a picture is. */
 export const pixelsOf = (text: string): number => text.length * 6.2
 
@@ -105,21 +82,39 @@ export function apart<Label extends { text: string }>(
   })
 }
 
-/** Bands for pauses, with their reasons. @param axisPixels the width of the picture without its margins */
-export function pauseMarks(axis: TimeAxis, pauses: readonly Pause[], axisPixels: number): Plot.Markish[] {
-  const bands = pauses.map((pause) => ({
-    ...place(axis, pause.fromMs, pause.untilMs),
+/**
+ * A picture with the time of a run from left to right, and with a row for each name.
+ * @returns `frame`: its sizes and scales. `pauses`: their marks. `place`: where a span of time lies in it
+ */
+export function rowsOverTime(history: RunHistory, rows: readonly string[], size: Record<Size, number>) {
+  const { width, marginLeft, marginRight } = size
+  const axis = timeAxis(history, history.pauses, isNarrow(width) ? 4 : 8)
+  const msPerPixel = axis.length / (width - marginLeft - marginRight)
+  const x = {
+    domain: [0, axis.length],
+    ticks: axis.ticks.map(({ at }) => at),
+    tickFormat: (at: number) => axis.ticks.find((tick) => tick.at === at)?.label ?? '',
+    label: 'UTC',
+    labelAnchor: 'right',
+    labelArrow: 'none',
+    labelOffset: 26,
+  } as const
+  const tickFormat = (row: string) => shortened(row, marginLeft - 8)
+  const y: Plot.ScaleOptions = { type: 'band', domain: rows, label: null, tickSize: 0, tickFormat, paddingInner: 0.3 }
+  const place = (fromMs: number, untilMs: number) => ({ x1: axis.at(fromMs), x2: axis.at(untilMs) })
+  const bands = history.pauses.map((pause) => ({
+    ...place(pause.fromMs, pause.untilMs),
     title: pauseText(pause),
     text: pause.reason === null ? 'killed' : 'stopped',
   }))
-  const msPerPixel = axis.length / axisPixels
   const inside = bands.map(({ x1, text }) => ({ text, x: Math.min(x1, axis.length - pixelsOf(text) * msPerPixel) }))
   const labels = apart(inside, ({ x }) => x / msPerPixel)
-  return [
+  const pauses = [
     Plot.rect(bands, { x1: 'x1', x2: 'x2', fill: 'var(--pause)', title: 'title' }),
     Plot.ruleX(bands, { x: 'x2', stroke: 'var(--ink)', strokeDasharray: '3 3' }),
     Plot.text(labels, { x: 'x', text: 'text', frameAnchor: 'top', textAnchor: 'start', dy: -14, fill: 'var(--ink)' }),
   ]
+  return { frame: { ...size, marginTop: 26, marginBottom: 40, x, y }, pauses, place, axis, msPerPixel }
 }
 
 function pauseText({ fromMs, untilMs, reason }: Pause): string {

@@ -5,8 +5,8 @@ import type { Plan } from '../../engine/model.ts'
 import { titleOf } from '../journal-text.ts'
 import type { Interruption } from '../outages.ts'
 import type { RunHistory, TaskEnd } from '../run-history.ts'
-import { isNarrow, type Picture, shortened } from './figure.ts'
-import { apart, axisOf, pauseMarks, pixelsOf, place, timeScale } from './time-axis.ts'
+import { isNarrow, type Picture } from './figure.ts'
+import { apart, pixelsOf, rowsOverTime } from './time-axis.ts'
 
 /** What was interrupted, and when. */
 type Away = Interruption & { what: string }
@@ -48,18 +48,19 @@ const leastPixels = 2
 
 /** Rows of bars over the time of the run: phases, checks, the changes of each target, and outages. */
 export function timelinePicture({ plan, history, targets, bands, away }: Timeline, width: number): Picture {
-  const axis = axisOf(history, width)
+  const rows = ['phases', 'checks', ...targets, ...(away.length > 0 ? ['outage'] : [])]
   const marginLeft = isNarrow(width) ? 76 : 96
   const marginRight = isNarrow(width) ? 14 : 30
-  const msPerPixel = axis.length / (width - marginLeft - marginRight)
+  const size = { width, height: rows.length * rowHeight + 66, marginLeft, marginRight }
+  const { frame, pauses, place, axis, msPerPixel } = rowsOverTime(history, rows, size)
   const bar = (fromMs: number, untilMs: number) => {
-    const { x1, x2 } = place(axis, fromMs, untilMs)
+    const { x1, x2 } = place(fromMs, untilMs)
     return { x1, x2: Math.max(x2, x1 + leastPixels * msPerPixel) }
   }
   const stepOf = new Map(plan.steps.map((step) => [step.stepId, step]))
 
   const phases = bands.map((band) => {
-    const { x1, x2 } = place(axis, band.startMs, band.endMs)
+    const { x1, x2 } = place(band.startMs, band.endMs)
     const full = `${band.number} ${band.title}`
     const fits = (text: string) => (x2 - x1) / msPerPixel > pixelsOf(text) + 2
     const text = fits(full) ? full : fits(String(band.number)) ? String(band.number) : ''
@@ -96,26 +97,11 @@ export function timelinePicture({ plan, history, targets, bands, away }: Timelin
   )
   const lengths = { y: 'row', text: 'text', fill: 'var(--ink)' }
 
-  const rows = ['phases', 'checks', ...targets, ...(away.length > 0 ? ['outage'] : [])]
   const barOf = { x1: 'x1', x2: 'x2', y: 'row', title: 'title' }
   return {
-    width,
-    height: rows.length * rowHeight + 66,
-    marginLeft,
-    marginRight,
-    marginTop: 26,
-    marginBottom: 40,
-    x: timeScale(axis),
-    y: {
-      type: 'band',
-      domain: rows,
-      label: null,
-      tickSize: 0,
-      tickFormat: (row: string) => shortened(row, marginLeft - 8),
-      paddingInner: 0.3,
-    },
+    ...frame,
     marks: [
-      ...pauseMarks(axis, history.pauses, width - marginLeft - marginRight),
+      pauses,
       Plot.barX(phases, { ...barOf, fill: 'var(--band)', inset: 0.5 }),
       Plot.text(phases, { x: 'middle', y: 'row', text: 'text', fill: 'var(--ink)' }),
       Plot.barX(checks, { ...barOf, fill: 'var(--check)' }),

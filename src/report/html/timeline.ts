@@ -15,10 +15,8 @@ import { type Band, ends, type Timeline, timelinePicture } from './timeline-pict
 
 /** What was changed when, what was interrupted, and when the run was paused. */
 export const timelineSection = (data: ReportData): Markup =>
-  html`<section id="story"><h2>Timeline</h2>
-${timelineFigure(data)}
-${notableEvents(data.plan, data.journal)}
-</section>`
+  html`${timelineFigure(data)}
+${notableEvents(data.plan, data.journal)}`
 
 /** @param nowMs the time, while the run goes on */
 export function timelineFigure({ plan, journal, pairs, beforehand }: RunData, nowMs: number | null = null): Markup {
