@@ -1,27 +1,16 @@
 /** The one line that a command prints while it follows the workers. */
 import type { Tables } from './database.ts'
 import { type Control, isUp } from './model.ts'
-import { countsOf, type FleetStatus, iso, type StateCount, stateCountsOf, timeText } from './status.ts'
+import { countsOf, iso, type StateCount, stateCountsOf, timeText } from './status.ts'
 import { clustersText, countsText } from './text.ts'
 import { verifiedUntilMs } from './waves.ts'
 import { type Hours, untilOpenMs } from './windows.ts'
 
-export interface Progress extends Pick<Control, 'state' | 'wave'> {
-  /** Of the present wave. */
-  counts: FleetStatus['counts']
-  plans: number
-  /** Jobs but plans, and rollbacks that wait for one. */
-  busy: number
-  rollbacks: number
-  /** The step of each cluster that is in one. */
-  steps: [cluster: string, stepId: string][]
-  /** Workers that have jobs and are not up. */
-  missing: string[]
-  waits: { for: 'verification' | 'window'; untilMs: number } | null
-}
+type Progress = Awaited<ReturnType<typeof readProgress>>
+type Wait = { for: 'verification' | 'window'; untilMs: number }
 
 /** In the order of waves.ts: those that have begun, the trial, its commit, the end, and the next wave. */
-async function waitOf(tables: Tables, control: Control, byState: readonly StateCount[]): Promise<Progress['waits']> {
+async function waitOf(tables: Tables, control: Control, byState: readonly StateCount[]): Promise<Wait | null> {
   const [stage] = (['moving', 'stopped', 'trial', 'moved'] as const).flatMap((state) =>
     byState.filter((one) => one.state === state),
   )
@@ -38,7 +27,7 @@ async function waitOf(tables: Tables, control: Control, byState: readonly StateC
 }
 
 /** Cheap enough to ask every second. */
-export async function readProgress(tables: Tables): Promise<Progress> {
+export async function readProgress(tables: Tables) {
   const control = await tables.control()
   const jobs = await tables.rows<{ worker: string; action: string; count: number }>(
     `select worker, case when "wantsRollback" then 'rollback' else action end as action, count(*)::int
@@ -53,11 +42,15 @@ export async function readProgress(tables: Tables): Promise<Progress> {
   return {
     state: control.state,
     wave: control.wave,
+    /** Of the present wave. */
     counts: countsOf(byState),
     plans: countOf('plan'),
+    /** Jobs but plans, and rollbacks that wait for one. */
     busy: sum(jobs) - countOf('plan'),
     rollbacks: countOf('rollback'),
+    /** The step of each cluster that is in one. */
     steps: up.flatMap(({ steps }) => Object.entries(steps)),
+    /** Workers that have jobs and are not up. */
     missing: down.map(({ name }) => name).filter((name) => jobs.some(({ worker }) => worker === name)),
     waits: await waitOf(tables, control, byState),
   }

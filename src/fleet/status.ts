@@ -15,22 +15,7 @@ export interface ClusterStatus extends Shown {
   doing: string | null
 }
 
-export interface Group {
-  id: string
-  clusters: string[]
-  /** How many of them wait for an approval. */
-  unapproved: number
-  outline: string[]
-  /** Lines that it has and the largest group has not, and the reverse. */
-  only: string[]
-  without: string[]
-  warnings: Alike[]
-}
-
-export interface Alike {
-  text: string
-  clusters: string[]
-}
+export type Group = ReturnType<typeof groupsOf>[number]
 
 export interface FleetStatus extends Pick<Control, 'state' | 'reason' | 'wave'> {
   kind: 'fleet-status'
@@ -48,12 +33,12 @@ export interface FleetStatus extends Pick<Control, 'state' | 'reason' | 'wave'> 
 export const iso = (ms: number): string => new Date(ms).toISOString()
 
 /** Clusters that say the same, the most frequent text first. */
-export const alike = (said: readonly (readonly [cluster: string, text: string])[]): Alike[] =>
+export const alike = (said: readonly (readonly [cluster: string, text: string])[]) =>
   [...Map.groupBy(said, ([, text]) => text)]
     .map(([text, pairs]) => ({ text, clusters: pairs.map(([name]) => name) }))
     .sort((a, b) => b.clusters.length - a.clusters.length)
 
-function groupsOf(members: readonly Member[], outlines: ReadonlyMap<string, string[]>): Group[] {
+function groupsOf(members: readonly Member[], outlines: ReadonlyMap<string, string[]>) {
   const sorted = [...Map.groupBy(members, ({ plan }) => plan?.group)]
     .flatMap(([id, own]) => (id === undefined ? [] : { id, own, outline: outlines.get(id) ?? [] }))
     .sort((a, b) => b.own.length - a.own.length)
@@ -61,8 +46,10 @@ function groupsOf(members: readonly Member[], outlines: ReadonlyMap<string, stri
   return sorted.map(({ id, own, outline }) => ({
     id,
     clusters: own.map(({ name }) => name),
+    /** How many of them wait for an approval. */
     unapproved: own.filter(({ state }) => state === 'planned').length,
     outline,
+    /** Lines that it has and the largest group has not, and the reverse. */
     only: outline.filter((line) => !usual.has(line)),
     without: [...usual].filter((line) => !outline.includes(line)),
     warnings: alike(own.flatMap(({ name, plan }) => (plan?.warnings ?? []).map((text) => [name, text] as const))),
