@@ -33,12 +33,14 @@ function preflightCommand(): Command {
 function diagnoseCommand(): Command {
   const command = withCommonOptions(new Command('diagnose'))
     .description('show which connections fail, and why. Changes no setting, except with --suspend-cronjobs')
-    .option('--baseline <file>', 'diagnose a saved baseline instead of the cluster')
+    .addOption(new Option('--baseline <file>', 'diagnose a saved baseline instead of the cluster').conflicts('restore'))
     .addOption(
       new Option(
         '--suspend-cronjobs <names>',
         'test whether these CronJobs cause the failures: watch, suspend them, watch again, resume them. Names: namespace/name,namespace/name',
-      ).argParser(cronJobNames),
+      )
+        .argParser(cronJobNames)
+        .conflicts(['baseline', 'restore']),
     )
     .addOption(
       durationOption('--for <time>', 'how long the CronJobs stay suspended', 10_000, 3_600_000).default(300_000, '5m'),

@@ -1,17 +1,14 @@
 import type { Command } from 'commander'
-import { defined } from '../base/defined.ts'
 import { duration } from '../base/duration.ts'
-import { InputError } from '../base/errors.ts'
 import { readBaseline } from '../evidence/baseline/baselines.ts'
 import type { Evidence } from '../evidence/baseline/evidence.ts'
 import { diagnose } from '../evidence/diagnosis/diagnose.ts'
-import { leftByRun } from '../evidence/diagnosis/left-by-run.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import { diagnosisText } from '../report/diagnosis-text.ts'
 import { diagnosisJson } from '../report/json-reports.ts'
 import { leftText } from '../report/left-text.ts'
 import { noteLeftByTests } from '../run/connections.ts'
-import { type CommonOptions, commonOptions, inventoryOf } from './call.ts'
+import { type CommonOptions, commonOptions, inventoryOf, printResult } from './call.ts'
 import { comparingIntervalMs, type WatchFlags } from './options.ts'
 import { printNote } from './terminal.ts'
 import { watch } from './watching.ts'
@@ -27,7 +24,7 @@ interface DiagnoseFlags extends WatchFlags {
 
 export async function diagnoseCluster(flags: DiagnoseFlags, self: Command): Promise<void> {
   const options = commonOptions(self)
-  refuseMixed(flags)
+  const { json, terminal } = options
   const inventory = inventoryOf(options, flags.baseline === undefined)
   if (flags.restore || flags.suspendCronjobs) {
     const { resumeCronJobs, testWithout } = await import('./controlled-test.ts')
@@ -38,21 +35,10 @@ export async function diagnoseCluster(flags: DiagnoseFlags, self: Command): Prom
   }
   const evidence = await evidenceFor(inventory, options, flags)
   const found = diagnose(evidence)
-  if (options.json) {
-    process.stdout.write(diagnosisJson(evidence, found))
-    return
-  }
   const { fromMs, untilMs } = evidence.observed?.listened ?? evidence
   const watched = `Watched for ${duration(untilMs - fromMs)}, from ${new Date(fromMs).toISOString()}.`
-  const left = leftText(leftByRun(evidence.facts), options.terminal)
-  process.stdout.write(`${[...left, watched, '', ...diagnosisText(found, options.terminal)].join('\n')}\n`)
-}
-
-function refuseMixed({ baseline, suspendCronjobs, restore }: DiagnoseFlags): void {
-  const options = { '--baseline': baseline, '--suspend-cronjobs': suspendCronjobs, '--restore': restore }
-  const given = Object.keys(defined(options))
-  if (given.length > 1)
-    throw new InputError(`${given.join(' and ')} cannot be used together`, { next: 'Use one of them.' })
+  const report = diagnosisJson(evidence, found)
+  printResult(json, report, () => [...leftText(report.left, terminal), watched, '', ...diagnosisText(found, terminal)])
 }
 
 async function evidenceFor(inventory: Inventory, options: CommonOptions, flags: DiagnoseFlags): Promise<Evidence> {

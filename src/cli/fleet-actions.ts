@@ -3,7 +3,7 @@ import { hostname } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
 import { asCalled } from '../base/called.ts'
-import { exitCodes, FailedError, InputError, MigrateError, messageOf } from '../base/errors.ts'
+import { exitCodes, FailedError, InputError, MigrateError } from '../base/errors.ts'
 import { printedJson, visible, visibleLines } from '../base/visible.ts'
 import { processInterrupts, StoppedError } from '../engine/operator.ts'
 import { type Database, openDatabase, problemOf } from '../fleet/database.ts'
@@ -18,6 +18,7 @@ import { agrees } from '../report/prompts.ts'
 import { paragraph } from '../report/table.ts'
 import { commonOptions, requireAnswers } from './call.ts'
 import { failureOf, failureText } from './failure.ts'
+import { writeNamed } from './files.ts'
 import { printNote, promptAsk } from './terminal.ts'
 
 interface Flags {
@@ -217,13 +218,7 @@ export const status = (self: Command): Promise<void> =>
     const choice = choiceOf(self)
     const found = await readStatus(database, choice ?? everything)
     const { html } = self.opts<{ html?: string }>()
-    if (html !== undefined) {
-      await writeFile(html, fleetPage(found), { mode: 0o600 }).catch((error: unknown) => {
-        throw new InputError(`${html} cannot be written: ${messageOf(error)}`, {
-          next: 'Name another file: --html FILE',
-        })
-      })
-    }
+    if (html !== undefined) await writeNamed(html, () => writeFile(html, fleetPage(found), { mode: 0o600 }))
     print(self, found, () => statusText(found, widthOf(self), choice !== null))
   })
 

@@ -14,7 +14,7 @@ import type { Facts } from '../model/facts/facts.ts'
 import { trialStep } from '../moves/checkpoints.ts'
 import { comparisonText, outlineOf } from '../report/plan-comparison.ts'
 import { planMarkdown } from '../report/plan-markdown.ts'
-import { isBlocked, mayChange } from '../report/plan-summary.ts'
+import { mayChange } from '../report/plan-summary.ts'
 import { changesText, digestsText, planText } from '../report/plan-text.ts'
 import { policiesLine } from '../report/policies-text.ts'
 import { wrap } from '../report/table.ts'
@@ -141,7 +141,7 @@ async function notesOn(plan: Plan, facts: Facts, inventory: Inventory): Promise<
 /** Prints the plan. The exit code says whether it is blocked. */
 function show(plan: Plan, flags: PlanFlags, { json, terminal }: CommonOptions, tested?: string): void {
   process.stdout.write(print(plan, json ? 'json' : flags.format, flags, terminal, tested))
-  if (isBlocked(plan.findings)) process.exitCode = exitCodes.blocked
+  if (plan.findings.some(isBlocking)) process.exitCode = exitCodes.blocked
 }
 
 function print(plan: Plan, format: Format, { diff, verbose }: PlanFlags, terminal: Terminal, tested?: string): string {

@@ -37,11 +37,8 @@ export async function policies({ facts: file, output }: PoliciesFlags, self: Com
     findings: correctionFindings(facts, inventory.accept),
   }
   if (output !== undefined) await writeNamed(output, () => save(output, corrections))
-  if (json) process.stdout.write(printedJson(policiesJson(compared), 2))
-  else {
-    const lines = [...policiesText(compared, terminal), ...nextSteps(corrections, output, correctPolicies)]
-    process.stdout.write(`${lines.join('\n')}\n`)
-  }
+  const lines = [...policiesText(compared, terminal), ...nextSteps(corrections, output, correctPolicies)]
+  process.stdout.write(json ? printedJson(policiesJson(compared), 2) : `${lines.join('\n')}\n`)
 }
 
 /** The nodes and the API, without the probes and dry runs of a plan. */

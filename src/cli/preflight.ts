@@ -2,7 +2,6 @@ import type { Command } from 'commander'
 import { exitCodes } from '../base/errors.ts'
 import { preflightText } from '../report/findings-text.ts'
 import { preflightJson } from '../report/json-reports.ts'
-import { isBlocked } from '../report/plan-summary.ts'
 import { choose, planNow } from '../run/planning.ts'
 import { commonOptions, inventoryOf, printResult } from './call.ts'
 import { optionsOf, type RunbookFlags } from './runbook-options.ts'
@@ -14,8 +13,7 @@ export async function preflight(flags: RunbookFlags & { verbose?: true }, comman
   const inventory = inventoryOf(options, true)
   const choice = await choose(inventory, flags.runbook, optionsOf(command))
   const { findings } = (await planNow(inventory, personAt(terminal), choice)).plan
-  printResult(json, preflightJson(inventory.cluster.name, findings), () =>
-    preflightText(findings, { ...terminal, verbose: flags.verbose === true }),
-  )
-  if (isBlocked(findings)) process.exitCode = exitCodes.blocked
+  const report = preflightJson(inventory.cluster.name, findings)
+  printResult(json, report, () => preflightText(findings, { ...terminal, verbose: flags.verbose === true }))
+  if (report.blocked) process.exitCode = exitCodes.blocked
 }

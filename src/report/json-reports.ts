@@ -1,5 +1,4 @@
 import { z } from 'zod'
-import { printedJson } from '../base/visible.ts'
 import { type Finding, isBlocking } from '../engine/model.ts'
 import { printedFindingSchema } from '../engine/records.ts'
 import { periodsComparedSchema } from '../evidence/baseline/compare-periods.ts'
@@ -40,9 +39,9 @@ export const diagnosisReportSchema = z.object({
   left,
 })
 
-export function diagnosisJson({ cluster, fromMs, untilMs, facts }: Evidence, found: Diagnoses): string {
+export function diagnosisJson({ cluster, fromMs, untilMs, facts }: Evidence, found: Diagnoses) {
   const about = { kind: 'diagnose', cluster, fromMs, untilMs } as const
-  return printedJson({ ...about, ...found, left: leftByRun(facts) } satisfies z.infer<typeof diagnosisReportSchema>)
+  return { ...about, ...found, left: leftByRun(facts) } satisfies z.infer<typeof diagnosisReportSchema>
 }
 
 /** What `migrate preflight --json` prints: one object. */

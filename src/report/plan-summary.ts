@@ -2,9 +2,7 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import {
   CLUSTER,
-  type Finding,
   type Guard,
-  isBlocking,
   type Plan,
   type PlannedStep,
   type PlannedTask,
@@ -185,8 +183,4 @@ export function paramsText(params: Plan['params']): string {
 /** The first half of a digest: enough to compare two by eye. */
 export function shortDigest(digest: string): string {
   return visible(digest.replace(/^sha256:/, '').slice(0, 12))
-}
-
-export function isBlocked(findings: readonly Finding[]): boolean {
-  return findings.some(isBlocking)
 }

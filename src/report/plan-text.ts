@@ -1,6 +1,6 @@
 import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
-import type { Plan, PlannedStep } from '../engine/model.ts'
+import { isBlocking, type Plan, type PlannedStep } from '../engine/model.ts'
 import { firstFew } from '../model/steps/finding.ts'
 import { realDiffs } from './file-diff.ts'
 import { findingsText, verdict } from './findings-text.ts'
@@ -9,7 +9,6 @@ import {
   aboutStep,
   alike,
   consequencesOf,
-  isBlocked,
   isEffective,
   listedSteps,
   paramsText,
@@ -55,7 +54,7 @@ export function planText(plan: Plan, options: PlanOptions): string {
   const head = colours.bold(visible(`Plan ${plan.id} for the cluster ${plan.cluster}`))
   const isWhole = verbose || listedSteps(plan).length <= mostListedSteps
   // The runbook does not start from where the cluster stands, so only the reason matters.
-  const isRefused = isBlocked(plan.findings) && plan.steps.every(({ kind }) => kind === 'gate')
+  const isRefused = plan.findings.some(isBlocking) && plan.steps.every(({ kind }) => kind === 'gate')
   if (plan.steps.length === 0) return `${head}\n\nNothing to do: the cluster is already as the runbook wants it.\n`
   const findings =
     plan.findings.length === 0

@@ -46,22 +46,11 @@ interface Compared extends PolicyComparison {
   findings: readonly Finding[]
 }
 
-export const policiesJson = (compared: Compared): z.infer<typeof policiesSchema> => ({
-  kind: 'policies',
-  format: 1,
-  cluster: compared.cluster,
-  policies: compared.policies,
-  differences: compared.differences.map(({ policy, effect, reason, connections }) => ({
-    policy,
-    effect,
-    ...whyDifferent(reason),
-    connections,
-  })),
-  unchanged: compared.unchanged,
-  incomplete: compared.incomplete,
-  corrections: compared.corrections.map(({ policy, apply, name, manifest }) => ({ policy, apply, name, manifest })),
-  findings: printedFindingSchema.array().parse(compared.findings),
-})
+/** The schema leaves out the keys that it does not name. */
+export function policiesJson(compared: Compared): z.infer<typeof policiesSchema> {
+  const differences = compared.differences.map((one) => ({ ...one, ...whyDifferent(one.reason) }))
+  return policiesSchema.parse({ ...compared, kind: 'policies', format: 1, differences })
+}
 
 /** One line under a plan. */
 export function policiesLine({ comparison: { differences, unchanged }, corrections }: Corrected): string {

@@ -56,7 +56,7 @@ test.each([
 test('JSON has the form that is published', () => {
   for (const make of [healthy, ...Object.values(causes)]) {
     const evidence = make()
-    const report: unknown = JSON.parse(diagnosisJson(evidence, diagnose(evidence)))
+    const report: unknown = JSON.parse(JSON.stringify(diagnosisJson(evidence, diagnose(evidence))))
     expect(diagnosisReportSchema.parse(report)).toEqual(report)
   }
 })
