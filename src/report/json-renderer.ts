@@ -3,7 +3,6 @@ import { printedJson } from '../base/visible.ts'
 import { type EngineEvent, eventBodies, type PrintedEvent } from '../engine/events.ts'
 import { otherId } from '../model/steps/finding.ts'
 import type { Now, Renderer } from './renderer.ts'
-import { drawsNothing } from './renderer.ts'
 
 export const eventKinds = Object.keys(eventBodies) as EngineEvent['kind'][]
 
@@ -54,6 +53,5 @@ export function jsonRenderer(write: (text: string) => void, now: Now): Renderer 
       eventLineSchema(event.kind).parse(JSON.parse(line))
       write(line)
     },
-    ...drawsNothing,
   }
 }
