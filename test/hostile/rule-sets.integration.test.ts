@@ -5,7 +5,7 @@ import { InputError } from '../../src/base/errors.ts'
 import { kubeRouterRules } from '../../src/cluster/netfilter/kube-router.ts'
 import { applyRemoval, planRemoval, removalScript } from '../../src/cluster/netfilter/removal.ts'
 import { parse, print } from '../../src/cluster/netfilter/ruleset.ts'
-import { fixture } from '../cluster/netfilter/fixtures.ts'
+import { asInFacts, fixture } from '../cluster/netfilter/fixtures.ts'
 import { hostile } from './support/cases.ts'
 import { hostileText } from './support/hostile-text.ts'
 import { cameOf } from './support/oracle.ts'
@@ -79,10 +79,11 @@ const damaged = fc.oneof(
   ),
 )
 
-/** What is read prints as it came. */
+/** What is read loses only its comments and counters. */
 hostile('rule sets: text', damaged, async (input) => {
   const ruleset = await cameOf(() => parse(input))
-  if (ruleset !== null) expect(print(ruleset)).toBe(input)
+  const linesOf = (text: string) => asInFacts(text).split('\n').sort()
+  if (ruleset !== null) expect(linesOf(print(ruleset))).toEqual(linesOf(input))
 })
 
 test('a text that is cut at any byte is refused, unless it ends with a complete table', () => {
@@ -90,7 +91,7 @@ test('a text that is cut at any byte is refused, unless it ends with a complete 
     '# Generated\n*filter\n:INPUT ACCEPT [0:0]\n-A INPUT -m comment --comment "a\nCOMMIT" -j DROP\nCOMMIT\n# Completed\n*nat\nCOMMIT\n'
   const read = Array.from({ length: whole.length + 1 }, (_, length) => whole.slice(0, length)).filter((part) => {
     try {
-      return print(parse(part)) === part
+      return print(parse(part)) === asInFacts(part)
     } catch (error) {
       if (error instanceof InputError) return false
       throw error

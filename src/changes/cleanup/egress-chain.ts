@@ -1,5 +1,5 @@
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
-import { type Ruleset, rulesOf, tablesOf, wordsOf } from '../../cluster/netfilter/ruleset.ts'
+import { type Ruleset, tableOf, wordsOf } from '../../cluster/netfilter/ruleset.ts'
 
 /**
  * migrate's own chain, which drops new connections from some addresses to a pod range. It is in the table mangle, where it does not
@@ -10,7 +10,7 @@ const table = 'mangle'
 
 const jump = (podCidr: string) => `FORWARD -d ${podCidr} -m conntrack --ctstate NEW -j ${chain}`
 
-const rulesIn = (ruleset: Ruleset) => tablesOf(ruleset).flatMap((one) => (one.name === table ? rulesOf(one) : []))
+const rulesIn = (ruleset: Ruleset) => tableOf(ruleset, table).rules
 const hasJump = (ruleset: Ruleset): boolean => rulesIn(ruleset).some((rule) => wordsOf(rule).at(-1) === chain)
 
 export const egressChainRules: RuleFinder = () => [{ table, chains: [chain], rules: [] }]

@@ -14,9 +14,7 @@ import {
   optionOf,
   parse,
   type Rule,
-  rulesOf,
   type Table,
-  tablesOf,
   targetOf,
   wordsOf,
 } from '../../cluster/netfilter/ruleset.ts'
@@ -104,7 +102,7 @@ const sharedRules = [
 
 /** The rules that lead to the host ports of one pod each. */
 const hostPortRules = (table: Table) =>
-  rulesOf(table).filter((rule) => rule.chain === 'CNI-HOSTPORT-DNAT' && hostPortChain.test(targetOf(rule) ?? ''))
+  table.rules.filter((rule) => rule.chain === 'CNI-HOSTPORT-DNAT' && hostPortChain.test(targetOf(rule) ?? ''))
 
 /** The CNI network and the sandbox to which a host port belongs. */
 function podOf(rule: Rule): { network: string; sandbox: string } | null {
@@ -122,7 +120,7 @@ export const staleHostPortRules =
   (isGone: ((sandbox: string) => boolean) | null, networks: readonly string[] = [flannelNetwork]): RuleFinder =>
   (ruleset) => {
     if (isGone === null) return []
-    return tablesOf(ruleset)
+    return ruleset
       .filter((table) => table.name === 'nat')
       .map((table) => {
         const all = hostPortRules(table)
@@ -132,7 +130,7 @@ export const staleHostPortRules =
         })
         const kept = new Set(all.filter((rule) => !stale.includes(rule)).map(targetOf))
         const ownChains = new Set(stale.map((rule) => targetOf(rule) ?? '').filter((chain) => !kept.has(chain)))
-        const isShared = rulesOf(table).some(
+        const isShared = table.rules.some(
           (rule) =>
             sharedChains.includes(rule.chain) &&
             !stale.includes(rule) &&
@@ -157,11 +155,11 @@ export function hostPortsOf(node: NodeFacts): HostPort[] {
   return rulesetNames.flatMap((name) => {
     const text = node.netfilter.rulesets[name]
     if (!text?.includes('CNI-DN-')) return []
-    const found = tablesOf(parse(text, `${node.name}: ${name}`)).flatMap((table) =>
+    const found = parse(text, `${node.name}: ${name}`).flatMap((table) =>
       hostPortRules(table).flatMap((rule) => {
         const sandbox = podOf(rule)?.sandbox
         // Two pods of a node can have one port on different addresses.
-        const own = rulesOf(table).filter(({ chain }) => chain === targetOf(rule))
+        const own = table.rules.filter(({ chain }) => chain === targetOf(rule))
         const addresses = [...new Set(own.map((one) => optionOf(one, '-d') ?? ''))].sort().join()
         const [protocol, ports] = [optionOf(rule, '-p'), optionOf(rule, '--dports') ?? '']
         return sandbox === undefined ? [] : [{ sandbox, protocol, ports, key: `${protocol} ${addresses} ${ports}` }]

@@ -5,7 +5,7 @@
 
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
-import { commentOf, parse, type Ruleset, rulesOf, tablesOf } from '../../cluster/netfilter/ruleset.ts'
+import { commentOf, parse, type Ruleset, tableOf } from '../../cluster/netfilter/ruleset.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
@@ -18,10 +18,8 @@ const serviceChains = ['KUBE-SERVICES', 'KUBE-EXTERNAL-SERVICES', 'KUBE-NODEPORT
 
 /** kube-proxy's rules about single Services in one table, by `namespace/name:port`. */
 const rulesOfServices = (ruleset: Ruleset, table: string, ending: string) =>
-  tablesOf(ruleset)
-    .filter(({ name }) => name === table)
-    .flatMap(rulesOf)
-    .filter(({ chain }) => serviceChains.includes(chain))
+  tableOf(ruleset, table)
+    .rules.filter(({ chain }) => serviceChains.includes(chain))
     .flatMap((rule) => {
       const comment = commentOf(rule) ?? ''
       return comment.endsWith(ending) ? [{ rule, service: comment.slice(0, -ending.length) }] : []

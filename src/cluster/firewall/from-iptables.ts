@@ -1,6 +1,6 @@
 /** The owner's part of what iptables-save prints, as base chains. Pure. */
 import type { RulesetName } from '../netfilter/facts.ts'
-import { chainsOf, parse, rulesOf, type Rule as SavedRule, tablesOf, targetOf, wordsOf } from '../netfilter/ruleset.ts'
+import { parse, type Rule as SavedRule, targetOf, wordsOf } from '../netfilter/ruleset.ts'
 import {
   type Action,
   always,
@@ -92,17 +92,17 @@ function ruleOf(saved: SavedRule, place: string, chains: ReadonlySet<string>): R
 export function chainsOfIptables(name: RulesetName, saved: string, node: string): BaseChain[] {
   const isShared = /^:(KUBE-|FLANNEL-|CILIUM_)/m.test(saved)
   const program = name.replace('-', 'tables-')
-  return tablesOf(parse(saved, `${node}: ${name}`)).flatMap((table) => {
+  return parse(saved, `${node}: ${name}`).flatMap((table) => {
     const place = `${program} -t ${table.name}`
-    const names = new Set(chainsOf(table).map((chain) => chain.name))
-    const own = rulesOf(table).filter(({ chain }) => !ofKubernetes.test(chain))
+    const names = new Set(table.chains.map((chain) => chain.name))
+    const own = table.rules.filter(({ chain }) => !ofKubernetes.test(chain))
     const chains = new Map(
       [...Map.groupBy(own, ({ chain }) => chain)].map(([chain, rules]) => [
         chain,
         rules.flatMap((rule) => ruleOf(rule, place, names)),
       ]),
     )
-    return chainsOf(table)
+    return table.chains
       .filter(({ policy }) => policy !== null)
       .map((chain): BaseChain => {
         const isSharedForward = isShared && table.name === 'filter' && chain.name === 'FORWARD'

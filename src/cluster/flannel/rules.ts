@@ -1,7 +1,7 @@
 /** Which iptables rules are flannel's. */
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { OwnRules, RuleFinder } from '../netfilter/removal.ts'
-import { chainNames, type Rule, type Ruleset, rulesOf, tablesOf, wordsOf } from '../netfilter/ruleset.ts'
+import { chainNames, type Rule, type Ruleset, tableOf, wordsOf } from '../netfilter/ruleset.ts'
 
 // flannel puts missing rules back every 50 to 60 s. Source: flannel 0.27.4 pkg/trafficmngr/iptables/iptables.go.
 
@@ -14,7 +14,7 @@ const flannelChains: Readonly<Record<string, string>> = { filter: 'FLANNEL-FWD',
 export const flannelRules =
   (clusterCidr: string): RuleFinder =>
   (ruleset) => [
-    ...tablesOf(ruleset).map((table) => ({
+    ...ruleset.map((table) => ({
       table: table.name,
       chains: chainNames(table, (name) => name === flannelChains[table.name]),
       rules: [],
@@ -34,11 +34,7 @@ function oldFlannelRules(ruleset: Ruleset, cluster: string): OwnRules[] {
     `! -s ${cluster} -d ${cluster} -j MASQUERADE`,
   ]
   const forward = [`-s ${cluster} -j ACCEPT`, `-d ${cluster} -j ACCEPT`]
-  const rulesIn = (table: string, chain: string) =>
-    tablesOf(ruleset)
-      .filter((one) => one.name === table)
-      .flatMap(rulesOf)
-      .filter((rule) => rule.chain === chain)
+  const rulesIn = (table: string, chain: string) => tableOf(ruleset, table).rules.filter((rule) => rule.chain === chain)
   const nat = rulesIn('nat', 'POSTROUTING').filter(
     (rule) => masquerade.includes(withoutComment(rule, 'flanneld masq').text) || isPodReturn(rule, cluster),
   )

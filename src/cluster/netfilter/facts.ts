@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Family, Part } from '../../model/facts/family.ts'
 import type { Sections } from '../../model/facts/sections.ts'
-import { isEmpty, normalise, parse, print, type Ruleset, rulesOf, tablesOf, targetOf } from './ruleset.ts'
+import { isEmpty, parse, print, type Ruleset, targetOf } from './ruleset.ts'
 
 /*
  * While another program writes, iptables-nft-save 1.8.9 can exit with 0 and print chains twice, or lack rules: 6 to 17
@@ -57,8 +57,8 @@ const compatible = /^(ip|ip6) (filter|nat|mangle|raw|security)$/
 const chain = /^KUBE-(POD-FW|NWPLCY)-/
 
 function rejectedPackets(ruleset: Ruleset): number {
-  const rejects = tablesOf(ruleset)
-    .flatMap(rulesOf)
+  const rejects = ruleset
+    .flatMap(({ rules }) => rules)
     .filter((rule) => chain.test(rule.chain) && rule.text.includes('REJECT') && targetOf(rule) === 'REJECT')
   return rejects.reduce((sum, { counters }) => sum + Number(/^\[(\d+):/.exec(counters ?? '')?.[1] ?? 0), 0)
 }
@@ -66,15 +66,13 @@ function rejectedPackets(ruleset: Ruleset): number {
 /** Where nft added what iptables does not know, such as `ct state`, iptables-save prints one comment instead of the table. */
 const unreadable = /^# Table `(filter|nat|mangle|raw|security)' is incompatible/gm
 
-const textOf = (ruleset: Ruleset): string | null => (isEmpty(ruleset) ? null : print(normalise(ruleset)))
-
 function iptablesOf(sections: Sections): Pick<NetfilterFacts, 'rulesets' | 'ipsets' | 'rejected'> {
   let rejected = 0
   const one = (name: RulesetName) => {
     if (!sections.get(`netfilter.${name}`)) return null
     const ruleset = parse(sections.text(`netfilter.${name}`), name)
     rejected += rejectedPackets(ruleset)
-    return textOf(ruleset)
+    return isEmpty(ruleset) ? null : print(ruleset)
   }
   const rulesets = Object.fromEntries(rulesetNames.map((name) => [name, one(name)])) as NetfilterFacts['rulesets']
   return { rulesets, ipsets: sections.get('netfilter.ipsets') ? sections.text('netfilter.ipsets') : '', rejected }

@@ -1,6 +1,6 @@
 /** Which iptables rules are kube-proxy's. */
 import type { RuleFinder } from './removal.ts'
-import { chainNames, tablesOf } from './ruleset.ts'
+import { chainNames } from './ruleset.ts'
 
 const kubeProxyChain =
   /^KUBE-(SERVICES|EXTERNAL-SERVICES|NODEPORTS|FORWARD|PROXY-(FIREWALL|CANARY)|(SVC|SVL|SEP|EXT|FW|XLB)-[A-Z2-7]{16})$/
@@ -8,7 +8,7 @@ const kubeProxyChain =
 const sharedWithKubelet = ['KUBE-MARK-MASQ', 'KUBE-POSTROUTING']
 
 export const kubeProxyRules: RuleFinder = (ruleset) =>
-  tablesOf(ruleset).map((table) => {
+  ruleset.map((table) => {
     const own = chainNames(table, (name) => kubeProxyChain.test(name))
     const shared = own.length === 0 ? [] : chainNames(table, (name) => sharedWithKubelet.includes(name))
     return { table: table.name, chains: [...own, ...shared], rules: [] }

@@ -1,7 +1,7 @@
 /** Which iptables rules and ipsets are kube-router's. */
 import type { IpSet } from './ipset.ts'
 import type { RuleFinder } from './removal.ts'
-import { chainNames, type Rule, rulesOf, tablesOf, targetOf, wordsOf } from './ruleset.ts'
+import { chainNames, type Rule, tableOf, targetOf, wordsOf } from './ruleset.ts'
 
 /*
  * kube-router runs inside K3s, and uses only the table filter and ipsets. It syncs every 5 minutes, and after each change
@@ -38,23 +38,17 @@ const explicitAccepts = new Set(
 const isExplicitAccept = (rule: Rule) =>
   ['INPUT', 'FORWARD', 'OUTPUT'].includes(rule.chain) && explicitAccepts.has(JSON.stringify(wordsOf(rule)))
 
-export const kubeRouterRules: RuleFinder = (ruleset) =>
-  tablesOf(ruleset)
-    .filter((table) => table.name === 'filter')
-    .map((table) => ({
-      table: table.name,
-      chains: chainNames(table, (name) => kubeRouterChain.test(name)),
-      rules: rulesOf(table).filter(isExplicitAccept),
-    }))
+export const kubeRouterRules: RuleFinder = (ruleset) => {
+  const filter = tableOf(ruleset, 'filter')
+  const chains = chainNames(filter, (name) => kubeRouterChain.test(name))
+  return [{ table: 'filter', chains, rules: filter.rules.filter(isExplicitAccept) }]
+}
 
-export const kubeRouterJump: RuleFinder = (ruleset) =>
-  tablesOf(ruleset)
-    .filter((table) => table.name === 'filter')
-    .map((table) => ({
-      table: table.name,
-      chains: [],
-      rules: rulesOf(table).filter((rule) => rule.chain === 'FORWARD' && targetOf(rule) === 'KUBE-ROUTER-FORWARD'),
-    }))
+const isJump = (rule: Rule) => rule.chain === 'FORWARD' && targetOf(rule) === 'KUBE-ROUTER-FORWARD'
+
+export const kubeRouterJump: RuleFinder = (ruleset) => [
+  { table: 'filter', chains: [], rules: tableOf(ruleset, 'filter').rules.filter(isJump) },
+]
 
 /** It adds its jump to FORWARD when it starts. Switched off, it leaves that behind. */
 export const hasKubeRouterJump = (rules: string): boolean =>

@@ -1,5 +1,5 @@
 import { FailedError } from '../../base/errors.ts'
-import { chainNames, chainsOf, type Rule, type Ruleset, rulesOf, type Table, tablesOf, targetOf } from './ruleset.ts'
+import { chainNames, type Rule, type Ruleset, type Table, tableOf, targetOf } from './ruleset.ts'
 
 /*
  * Deleting one of 20,000 rules took 130 ms with iptables-nft, and all in one batch 162 ms. K3s' advice, iptables-save |
@@ -40,7 +40,7 @@ const jumpsTo = (rule: Rule, chains: ReadonlySet<string>): boolean =>
 function removalOf(table: Table, ownChains: ReadonlySet<string>, ownRules: ReadonlySet<Rule>): TableRemoval {
   return {
     chains: chainNames(table, (name) => ownChains.has(name)),
-    rules: rulesOf(table)
+    rules: table.rules
       .filter((rule) => !ownChains.has(rule.chain) && (ownRules.has(rule) || jumpsTo(rule, ownChains)))
       .map((rule) => rule.text),
   }
@@ -53,7 +53,7 @@ export function planRemoval(ruleset: Ruleset, finders: readonly RuleFinder[]): R
     (one) => one.table,
   )
   const removal: Removal = {}
-  for (const table of tablesOf(ruleset)) {
+  for (const table of ruleset) {
     const own = found.get(table.name) ?? []
     const [chains, rules] = [own.flatMap((one) => one.chains), own.flatMap((one) => one.rules)]
     const removed = removalOf(table, new Set(chains), new Set(rules))
@@ -92,25 +92,16 @@ export function removalScript(removal: Removal): string {
     .join('')
 }
 
-function withoutIn(table: Table, removal: TableRemoval): Table {
-  const [chains, rules] = [new Set(removal.chains), new Set(removal.rules)]
-  const lines = table.lines.filter((line) =>
-    line.kind === 'rule'
-      ? !chains.has(line.chain) && !rules.has(line.text)
-      : line.kind === 'remark' || !chains.has(line.name),
-  )
-  return { ...table, lines }
-}
-
 /** The rule set after the removal. Everything else keeps its text and order. */
-export function applyRemoval(ruleset: Ruleset, removal: Removal): Ruleset {
-  return {
-    parts: ruleset.parts.map((part) => {
-      const one = part.kind === 'table' ? removal[part.name] : undefined
-      return part.kind === 'table' && one ? withoutIn(part, one) : part
-    }),
-  }
-}
+export const applyRemoval = (ruleset: Ruleset, removal: Removal): Ruleset =>
+  ruleset.map((table) => {
+    const [chains, rules] = [new Set(removal[table.name]?.chains), new Set(removal[table.name]?.rules)]
+    return {
+      name: table.name,
+      chains: table.chains.filter(({ name }) => !chains.has(name)),
+      rules: table.rules.filter(({ chain, text }) => !chains.has(chain) && !rules.has(text)),
+    }
+  })
 
 /** `-I` lines that put a chain's removed rules back at their old places between the present ones. */
 function returnedTo(chain: string, saved: readonly Rule[], now: readonly Rule[], removed: readonly string[]): string[] {
@@ -134,12 +125,12 @@ function returnedTo(chain: string, saved: readonly Rule[], now: readonly Rule[],
   return lines
 }
 
-function tableLines(saved: Table, now: Table | undefined, { chains, rules }: TableRemoval): string[] {
-  const there = new Set(now === undefined ? [] : chainsOf(now).map(({ name }) => name))
+function tableLines(saved: Table, now: Table, { chains, rules }: TableRemoval): string[] {
+  const there = new Set(now.chains.map(({ name }) => name))
   const missing = new Set(chains.filter((name) => !there.has(name)))
-  const standing = Map.groupBy(now === undefined ? [] : rulesOf(now), ({ chain }) => chain)
-  const emptied = rulesOf(saved).filter(({ chain }) => missing.has(chain))
-  const others = [...Map.groupBy(rulesOf(saved), ({ chain }) => chain)].filter(([chain]) => !chains.includes(chain))
+  const standing = Map.groupBy(now.rules, ({ chain }) => chain)
+  const emptied = saved.rules.filter(({ chain }) => missing.has(chain))
+  const others = [...Map.groupBy(saved.rules, ({ chain }) => chain)].filter(([chain]) => !chains.includes(chain))
   return [
     ...[...missing].map((name) => `:${name} - [0:0]`),
     ...emptied.map(({ text }) => oneLine(text)),
@@ -152,11 +143,10 @@ function tableLines(saved: Table, now: Table | undefined, { chains, rules }: Tab
  * table is one transaction. Rules that exist are left alone. Empty: everything is there.
  */
 export function returnScript(saved: Ruleset, now: Ruleset, removal: Removal): string {
-  const standing = new Map(tablesOf(now).map((table) => [table.name, table]))
-  return tablesOf(saved)
+  return saved
     .flatMap((table) => {
       const one = removal[table.name]
-      const lines = one === undefined ? [] : tableLines(table, standing.get(table.name), one)
+      const lines = one === undefined ? [] : tableLines(table, tableOf(now, table.name), one)
       return lines.length === 0 ? [] : [`*${table.name}`, ...lines, 'COMMIT']
     })
     .map((line) => `${line}\n`)

@@ -1,44 +1,32 @@
 import { InputError } from '../../base/errors.ts'
 
-/** An empty line or a `#` comment, without the line break. */
-interface Remark {
-  readonly kind: 'remark'
-  readonly text: string
-}
-
 /** `:NAME POLICY [packets:bytes]`. Only built-in chains have a policy. */
-export interface Chain {
-  readonly kind: 'chain'
+interface Chain {
   readonly name: string
   readonly policy: string | null
-  /** `[packets:bytes]`; null: not printed. */
-  readonly counters: string | null
 }
 
 /** `[packets:bytes] -A CHAIN ...` */
 export interface Rule {
-  readonly kind: 'rule'
   readonly chain: string
   readonly counters: string | null
   /** From `-A` to the end, as printed. A quoted comment may have line breaks. */
   readonly text: string
 }
 
+/** Its chains and rules are in the printed order. */
 export interface Table {
-  readonly kind: 'table'
   readonly name: string
-  /** In the printed order. */
-  readonly lines: readonly (Remark | Chain | Rule)[]
+  readonly chains: readonly Chain[]
+  readonly rules: readonly Rule[]
 }
 
-/** The output of iptables-save. `print(parse(text)) === text`. */
-export interface Ruleset {
-  readonly parts: readonly (Remark | Table)[]
-}
+/** The output of iptables-save, without its `#` comments. */
+export type Ruleset = readonly Table[]
 
-export const tablesOf = (ruleset: Ruleset): Table[] => ruleset.parts.filter((part) => part.kind === 'table')
-export const chainsOf = (table: Table): Chain[] => table.lines.filter((line) => line.kind === 'chain')
-export const rulesOf = (table: Table): Rule[] => table.lines.filter((line) => line.kind === 'rule')
+/** An empty one, if the rule set lacks it. */
+export const tableOf = (ruleset: Ruleset, name: string): Table =>
+  ruleset.find((table) => table.name === name) ?? { name, chains: [], rules: [] }
 
 /** The words after `-A CHAIN`, without quotes and escapes. Not kept: most of 20,000 rules are never looked at. */
 export const wordsOf = (rule: Pick<Rule, 'text'>): string[] => splitWords(rule.text).slice(2)
@@ -54,7 +42,7 @@ export function optionOf(rule: Rule, option: string): string | null {
  * The target of a rule, after -j or -g. A comment may also be the word `-j`. Then the next word is an option and not a target, so it
  * is not mistaken for a jump.
  */
-export function targetOf(rule: Rule): string | null {
+export function targetOf(rule: Pick<Rule, 'text'>): string | null {
   const words = wordsOf(rule)
   const at = words.findIndex((word, index) => {
     const next = words[index + 1]
@@ -104,16 +92,16 @@ const isRule = (line: string) => /^(\[\d+:\d+\] )?-A /.test(line)
 const isRemark = (line: string) => line === '' || line.startsWith('#')
 
 function parseChain({ text, number }: Line, what: string): Chain {
-  const match = /^:(\S+) (\S+)(?: (\[\d+:\d+\]))?$/.exec(text)
+  const match = /^:(\S+) (\S+)(?: \[\d+:\d+\])?$/.exec(text)
   if (!match?.[1] || !match[2]) fail(what, number, `":CHAIN POLICY [packets:bytes]", got ${cut(text)}`)
-  return { kind: 'chain', name: match[1], policy: match[2] === '-' ? null : match[2], counters: match[3] ?? null }
+  return { name: match[1], policy: match[2] === '-' ? null : match[2] }
 }
 
 function parseRule({ text, number }: Line, what: string): Rule {
   const match = /^(?:(\[\d+:\d+\]) )?(-A (\S+)(?: [\s\S]*)?)$/.exec(text)
   const [, counters, rule, chain] = match ?? []
   if (!rule || !chain) fail(what, number, `"-A CHAIN ...", got ${cut(text)}`)
-  return { kind: 'rule', chain, counters: counters ?? null, text: rule }
+  return { chain, counters: counters ?? null, text: rule }
 }
 
 /**
@@ -122,67 +110,46 @@ function parseRule({ text, number }: Line, what: string): Rule {
  * @throws InputError with the line's number
  */
 export function parse(text: string, what = 'iptables-save'): Ruleset {
-  const parts: (Remark | Table)[] = []
-  const names = new Set<string>()
-  let open: { name: string; number: number; lines: (Remark | Chain | Rule)[]; chains: Set<string> } | null = null
+  const tables = new Map<string, Table>()
+  let open: { name: string; number: number; chains: Map<string, Chain>; rules: Rule[] } | null = null
   for (const line of logicalLines(text, what)) {
-    if (isRemark(line.text)) (open?.lines ?? parts).push({ kind: 'remark', text: line.text })
-    else if (!open) {
+    if (isRemark(line.text)) continue
+    if (!open) {
       const name = /^\*(\S+)$/.exec(line.text)?.[1]
       if (name === undefined) fail(what, line.number, `"*TABLE", got ${cut(line.text)}`)
-      if (names.has(name)) fail(what, line.number, `each table once; ${name} is here again`)
-      names.add(name)
-      open = { name, number: line.number, lines: [], chains: new Set() }
+      if (tables.has(name)) fail(what, line.number, `each table once; ${name} is here again`)
+      open = { name, number: line.number, chains: new Map(), rules: [] }
     } else if (line.text === 'COMMIT') {
-      parts.push({ kind: 'table', name: open.name, lines: open.lines })
+      tables.set(open.name, { name: open.name, chains: [...open.chains.values()], rules: open.rules })
       open = null
     } else if (line.text.startsWith(':')) {
       const chain = parseChain(line, what)
       if (open.chains.has(chain.name)) fail(what, line.number, `each chain once; ${chain.name} is here again`)
-      open.chains.add(chain.name)
-      open.lines.push(chain)
+      open.chains.set(chain.name, chain)
     } else if (isRule(line.text)) {
       const rule = parseRule(line, what)
       if (!open.chains.has(rule.chain)) fail(what, line.number, `a chain of this table; ${cut(rule.chain)} is none`)
-      open.lines.push(rule)
+      open.rules.push(rule)
     } else fail(what, line.number, `a chain, a rule or COMMIT, got ${cut(line.text)}`)
   }
   if (open) fail(what, open.number, `COMMIT after the table ${open.name}: the text is cut off`)
-  return { parts }
+  return [...tables.values()]
 }
 
-function printLine(line: Remark | Chain | Rule): string {
-  if (line.kind === 'remark') return line.text
-  const counters = line.counters ?? ''
-  if (line.kind === 'rule') return counters === '' ? line.text : `${counters} ${line.text}`
-  return `:${line.name} ${line.policy ?? '-'}${counters === '' ? '' : ` ${counters}`}`
-}
-
-/** The text of a rule set, for iptables-restore. */
+/** The text of a rule set, as facts have it: without its counters, which change all the time. */
 export function print(ruleset: Ruleset): string {
-  const lines = ruleset.parts.flatMap((part) =>
-    part.kind === 'remark' ? [part.text] : [`*${part.name}`, ...part.lines.map(printLine), 'COMMIT'],
-  )
+  const lines = ruleset.flatMap(({ name, chains, rules }) => [
+    `*${name}`,
+    ...chains.map((chain) => `:${chain.name} ${chain.policy ?? '-'} [0:0]`),
+    ...rules.map(({ text }) => text),
+    'COMMIT',
+  ])
   return lines.map((line) => `${line}\n`).join('')
-}
-
-/** A rule set without comments and counters, which change all the time. */
-export function normalise(ruleset: Ruleset): Ruleset {
-  const parts = tablesOf(ruleset).map((table) => ({
-    ...table,
-    lines: [
-      ...chainsOf(table).map((chain) => ({ ...chain, counters: '[0:0]' })),
-      ...rulesOf(table).map((rule) => ({ ...rule, counters: null })),
-    ],
-  }))
-  return { parts }
 }
 
 /** Whether a rule set has no effect: no rules, and only built-in chains that accept. */
 export const isEmpty = (ruleset: Ruleset): boolean =>
-  tablesOf(ruleset).every(
-    (table) => rulesOf(table).length === 0 && chainsOf(table).every((chain) => chain.policy === 'ACCEPT'),
-  )
+  ruleset.every(({ chains, rules }) => rules.length === 0 && chains.every(({ policy }) => policy === 'ACCEPT'))
 
 /** Whether a text ends inside quotes. `open`: it also begins inside quotes. */
 function endsInQuotes(text: string, open = false): boolean {
@@ -213,6 +180,4 @@ export function splitWords(text: string): string[] {
 }
 
 export const chainNames = (table: Table, isOwn: (name: string) => boolean): string[] =>
-  chainsOf(table)
-    .map(({ name }) => name)
-    .filter(isOwn)
+  table.chains.map(({ name }) => name).filter(isOwn)

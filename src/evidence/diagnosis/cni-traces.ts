@@ -2,7 +2,7 @@ import { switchesFlannelOff } from '../../cluster/flannel/flags.ts'
 import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
-import { parse, rulesOf, tablesOf, targetOf } from '../../cluster/netfilter/ruleset.ts'
+import { parse, targetOf } from '../../cluster/netfilter/ruleset.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 
@@ -44,12 +44,12 @@ export function ownedRules(node: NodeFacts, finder: RuleFinder) {
     if (!text) return []
     const parsed = parse(text, `${node.name}: ${ruleset}`)
     const claims = finder(parsed)
-    const rules = tablesOf(parsed)
+    const rules = parsed
       .map((table) => {
         const own = claims.filter((claim) => claim.table === table.name)
         const chains = new Set(own.flatMap((claim) => claim.chains))
         const others = new Set(own.flatMap((claim) => claim.rules.map(({ text: rule }) => rule)))
-        return rulesOf(table).filter(
+        return table.rules.filter(
           (rule) => chains.has(rule.chain) || chains.has(targetOf(rule) ?? '') || others.has(rule.text),
         ).length
       })

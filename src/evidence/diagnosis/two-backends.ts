@@ -1,5 +1,4 @@
 import type { RuleFinder } from '../../cluster/netfilter/removal.ts'
-import { chainsOf, tablesOf } from '../../cluster/netfilter/ruleset.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { ownedRules, sumOf } from './cni-traces.ts'
@@ -10,11 +9,9 @@ import { expectedPairs, tally } from './watched-pairs.ts'
 const chainName = /^(KUBE-|FLANNEL-|CNI-|CILIUM_|cali-)/
 
 const kubernetes: RuleFinder = (ruleset) =>
-  tablesOf(ruleset).map((table) => ({
+  ruleset.map((table) => ({
     table: table.name,
-    chains: chainsOf(table)
-      .map(({ name }) => name)
-      .filter((name) => chainName.test(name)),
+    chains: table.chains.map(({ name }) => name).filter((name) => chainName.test(name)),
     rules: [],
   }))
 

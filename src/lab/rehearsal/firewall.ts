@@ -1,13 +1,4 @@
-import {
-  chainsOf,
-  parse,
-  type Rule,
-  rulesOf,
-  type Table,
-  tablesOf,
-  targetOf,
-  wordsOf,
-} from '../../cluster/netfilter/ruleset.ts'
+import { parse, type Rule, type Table, targetOf, wordsOf } from '../../cluster/netfilter/ruleset.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { isForeign, isKubernetesChain } from '../../moves/preflight/netfilter-checks.ts'
 import type { OwnFile } from '../own-file.ts'
@@ -27,7 +18,7 @@ export function firewallOf(
   const { netfilter, name } = server ?? {}
   const text = netfilter?.rulesets[`ip-${netfilter.defaultBackend ?? 'nft'}`] ?? ''
   const left: Rule[] = []
-  const tables = tablesOf(parse(text, `${name}: iptables`)).flatMap((table) => foreignPart(table, left))
+  const tables = parse(text, `${name}: iptables`).flatMap((table) => foreignPart(table, left))
   const differences = [
     ...(left.length === 0 ? [] : [`firewall rules that use ipsets are not copied (${left.length})`]),
     ...(netfilter?.nftTables.length ? [`tables of nftables are not copied: ${netfilter.nftTables.join(', ')}`] : []),
@@ -52,8 +43,8 @@ export function firewallOf(
 
 /** @param left gets the rules that cannot be copied */
 function foreignPart(table: Table, left: Rule[]): string[] {
-  const chains = chainsOf(table).filter(({ name }) => !isKubernetesChain(name))
-  const foreign = rulesOf(table).filter((rule) => isForeign(rule) && !isKubernetesChain(targetOf(rule) ?? ''))
+  const chains = table.chains.filter(({ name }) => !isKubernetesChain(name))
+  const foreign = table.rules.filter((rule) => isForeign(rule) && !isKubernetesChain(targetOf(rule) ?? ''))
   const rules = foreign.filter((rule) => !wordsOf(rule).includes('--match-set'))
   left.push(...foreign.filter((rule) => !rules.includes(rule)))
   const drops = chains.some(({ policy }) => policy !== null && policy !== 'ACCEPT')

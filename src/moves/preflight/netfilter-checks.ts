@@ -7,13 +7,11 @@ import { backendOf, backends } from '../../cluster/flannel/network.ts'
 import { commandOn, installAdvice } from '../../cluster/host/programs.ts'
 import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import {
-  chainsOf,
   parse,
   type Rule,
   type Ruleset,
-  rulesOf,
   type Table,
-  tablesOf,
+  tableOf,
   targetOf,
   wordsOf,
 } from '../../cluster/netfilter/ruleset.ts'
@@ -108,14 +106,14 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
         if (!text) return []
         const parsed = parse(text, `${name}: ${ruleset}`)
         const isShared = kubernetesChainLine.test(text)
-        const named = tablesOf(parsed).flatMap((table) => {
+        const named = parsed.flatMap((table) => {
           // Only in Kubernetes' backend can a plain rule for the pod range be flannel's.
-          const foreign = rulesOf(table).filter((rule) => !isShared || isForeign(rule))
+          const foreign = table.rules.filter((rule) => !isShared || isForeign(rule))
           const ofFlannel = (rule: Rule) => namesFlannel(rule, isKept ? [] : clusterCidrs, podCidr)
           // Cilium accepts its pods' packets before the owner's rules in filter's FORWARD, so their copies stand in mangle.
-          const copies = tablesOf(parsed)
+          const copies = parsed
             .filter((other) => isShared && table.name === 'filter' && other.name === 'mangle')
-            .flatMap(rulesOf)
+            .flatMap(({ rules }) => rules)
             .filter(({ chain }) => chain === 'FORWARD')
           const ofCilium = new Set(
             [...foreign, ...copies].filter((rule) => !ofFlannel(rule)).map((rule) => forAnyPod(rule, podRanges)),
@@ -200,9 +198,9 @@ export function denyingInput({ name, netfilter, firewall }: NodeFacts, source: s
     )
 }
 
-const filterOf = (ruleset: Ruleset): Table[] => tablesOf(ruleset).filter(({ name }) => name === 'filter')
+const filterOf = (ruleset: Ruleset): Table[] => ruleset.filter(({ name }) => name === 'filter')
 
-const rulesByChain = (table: Table) => Map.groupBy(rulesOf(table), ({ chain }) => chain)
+const rulesByChain = (table: Table) => Map.groupBy(table.rules, ({ chain }) => chain)
 
 /** Whether a built-in chain denies packets that match no condition: by its policy, or by a rule there or in a chain that it jumps to. */
 function deniesOthers(table: Table, builtIn: string): boolean {
@@ -220,7 +218,7 @@ function deniesOthers(table: Table, builtIn: string): boolean {
     visited.add(target)
     path.push(jumped.values())
   }
-  return chainsOf(table).some(({ name, policy }) => name === builtIn && policy === 'DROP')
+  return table.chains.some(({ name, policy }) => name === builtIn && policy === 'DROP')
 }
 
 /** The rules of a chain and of all chains that it jumps to, except those of Kubernetes. */
@@ -282,14 +280,12 @@ function matchesAll(rule: Rule): boolean {
  * @param text the output of iptables-save
  */
 export function malformedRules(text: string): string[] {
-  return tablesOf(parse(text))
-    .filter((table) => table.name === 'filter')
-    .flatMap(rulesOf)
-    .filter((rule) => rule.chain.startsWith('KUBE-') && !endsWithDrop.has(rule.chain))
+  return tableOf(parse(text), 'filter')
+    .rules.filter((rule) => rule.chain.startsWith('KUBE-') && !endsWithDrop.has(rule.chain))
     .filter((rule) => verdicts.has(targetOf(rule) ?? '') && matchesAll(rule))
     .map((rule) => rule.text)
 }
 
 /** The number of rules in each table. */
 export const ruleCounts = (text: string): Record<string, number> =>
-  Object.fromEntries(tablesOf(parse(text)).map((table) => [table.name, rulesOf(table).length]))
+  Object.fromEntries(parse(text).map((table) => [table.name, table.rules.length]))

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { closedSources, closedText, closingInput, egressChainRules } from '../../../src/changes/cleanup/egress-chain.ts'
 import { applyRemoval, planRemoval } from '../../../src/cluster/netfilter/removal.ts'
-import { normalise, parse, print } from '../../../src/cluster/netfilter/ruleset.ts'
+import { parse, print } from '../../../src/cluster/netfilter/ruleset.ts'
 
 const foreign =
   '*mangle\n:FORWARD ACCEPT [0:0]\n-A FORWARD -s 192.0.2.1/32 -j DROP\nCOMMIT\n*filter\n:FORWARD ACCEPT [0:0]\nCOMMIT\n'
@@ -29,7 +29,7 @@ test.each([foreign, foreign.slice(foreign.indexOf('*filter')), ''])(
     const rest = print(applyRemoval(parse(closed), planRemoval(parse(closed), [egressChainRules])))
     expect(closedSources(parse(rest))).toEqual([])
     expect(rest).not.toContain('CNI-MIGRATE')
-    if (text === foreign) expect(print(normalise(parse(rest)))).toBe(print(normalise(parse(foreign))))
+    if (text === foreign) expect(rest).toBe(foreign)
   },
 )
 

@@ -2,7 +2,7 @@ import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { kubeRouterRules } from '../../../src/cluster/netfilter/kube-router.ts'
 import { applyRemoval, planRemoval, returnScript } from '../../../src/cluster/netfilter/removal.ts'
-import { parse, print, rulesOf, tablesOf } from '../../../src/cluster/netfilter/ruleset.ts'
+import { parse, print } from '../../../src/cluster/netfilter/ruleset.ts'
 import { fixture, foreign, plant } from '../../cluster/netfilter/fixtures.ts'
 
 const recorded = fixture('kube-router-2.6.3.rules')
@@ -19,8 +19,8 @@ function rulesIn(chains: Chains, name: string): string[] {
 /** The rules of each chain after `iptables-restore --noflush`. */
 function restored(text: string, script: string): Chains {
   const chains: Chains = {}
-  for (const table of tablesOf(parse(text)))
-    for (const { chain, text: rule } of rulesOf(table)) rulesIn(chains, `${table.name} ${chain}`).push(rule)
+  for (const table of parse(text))
+    for (const { chain, text: rule } of table.rules) rulesIn(chains, `${table.name} ${chain}`).push(rule)
   let table = ''
   for (const line of script.split('\n')) {
     const [, chain = '', place = '', rest = ''] = /^-I (\S+) (\d+) (.*)$/.exec(line) ?? []

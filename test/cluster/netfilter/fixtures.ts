@@ -12,6 +12,13 @@ export const rulesFixtures = [
 export const fixture = (name: string): string =>
   readFileSync(new URL(`../../fixtures/netfilter/${name}`, import.meta.url), 'utf8')
 
+/** The same text without its comments and counters. */
+export const asInFacts = (text: string): string =>
+  text
+    .replace(/^(#[^\n]*)?\n/gm, '')
+    .replace(/^(:\S+ \S+)( \[\d+:\d+\])?$/gm, '$1 [0:0]')
+    .replace(/^\[\d+:\d+\] /gm, '')
+
 /** Rules and chains that look like those that are removed, but belong to others. */
 export const foreign = {
   filter: [

@@ -8,7 +8,7 @@ import { flannelRules } from '../../../src/cluster/flannel/rules.ts'
 import { destroyOrder, destroyScript, parseIpsets } from '../../../src/cluster/netfilter/ipset.ts'
 import { isKubeRouterSet, kubeRouterRules } from '../../../src/cluster/netfilter/kube-router.ts'
 import { applyRemoval, planRemoval, removalScript, returnScript } from '../../../src/cluster/netfilter/removal.ts'
-import { commentOf, normalise, parse, print, rulesOf, tablesOf } from '../../../src/cluster/netfilter/ruleset.ts'
+import { commentOf, parse, print, tableOf } from '../../../src/cluster/netfilter/ruleset.ts'
 import { fixture, foreign, plant } from './fixtures.ts'
 
 const restoreScript = shellFile(import.meta.url, '../../../src/changes/cleanup/restore-rules.sh')
@@ -41,8 +41,7 @@ const sets = [
 ].join('\n')
 const owners = [kubeRouterRules, flannelRules('10.42.0.0/16'), ciliumRules, staleHostPortRules(() => true)]
 /** Without counters, and with sorted tables: the legacy backend lists them in the order of their first use. */
-const plain = (text: string) =>
-  print({ parts: tablesOf(normalise(parse(text))).sort((a, b) => a.name.localeCompare(b.name)) })
+const plain = (text: string) => print(parse(text).toSorted((a, b) => a.name.localeCompare(b.name)))
 
 describe.each(['nft', 'legacy'])('in the kernel, %s', (backend) => {
   const save = `iptables-${backend}-save`
@@ -123,7 +122,12 @@ ${save}`,
     )
     expect(returnScript(parse(before), parse(output), removal)).toBe('')
     const byChain = (rules: string) =>
-      Object.fromEntries(Map.groupBy(tablesOf(parse(rules)).flatMap(rulesOf), (rule) => rule.chain))
+      Object.fromEntries(
+        Map.groupBy(
+          parse(rules).flatMap(({ rules }) => rules),
+          (rule) => rule.chain,
+        ),
+      )
     const texts = (rules: string, chain: string) => byChain(rules)[chain]?.map((rule) => rule.text)
     for (const chain of Object.keys(byChain(before)).filter((one) => one !== 'FORWARD'))
       expect(texts(output, chain)).toEqual(texts(before, chain))
@@ -191,12 +195,9 @@ ${save}`,
       `${comments.map((comment) => `iptables-${backend} -A INPUT -m comment --comment ${quoted(comment)} -j ACCEPT`).join('\n')}\n${save}`,
       {},
     )
-    expect(print(parse(output))).toBe(output)
-    expect(
-      parse(output)
-        .parts.flatMap((part) => (part.kind === 'table' && part.name === 'filter' ? part.lines : []))
-        .flatMap((line) => (line.kind === 'rule' ? [commentOf(line)] : [])),
-    ).toEqual(comments)
+    const { rules } = tableOf(parse(output), 'filter')
+    expect(output).toContain(rules.map(({ text }) => `${text}\n`).join(''))
+    expect(rules.map(commentOf)).toEqual(comments)
   })
 
   test('comments that are not UTF-8 are kept, and such jumps can be removed', () => {
@@ -218,7 +219,7 @@ ${save}`,
         RESTORE: restoreScript,
       },
     )
-    const [kept] = tablesOf(parse(after)).flatMap(rulesOf)
+    const [kept] = parse(after).flatMap(({ rules }) => rules)
     expect(bytesOf(kept?.text ?? '')).toEqual(
       Buffer.from('-A INPUT -m comment --comment "T\xfcr \x1b[2J \\"$(id)\\"" -j DROP', 'latin1'),
     )

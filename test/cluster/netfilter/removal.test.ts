@@ -6,7 +6,7 @@ import { flannelRules } from '../../../src/cluster/flannel/rules.ts'
 import { kubeRouterRules } from '../../../src/cluster/netfilter/kube-router.ts'
 import { applyRemoval, isNothing, planRemoval, removalScript } from '../../../src/cluster/netfilter/removal.ts'
 import { parse, print } from '../../../src/cluster/netfilter/ruleset.ts'
-import { fixture, foreign, plant, rulesFixtures } from './fixtures.ts'
+import { asInFacts, fixture, foreign, plant, rulesFixtures } from './fixtures.ts'
 
 const owners = [kubeRouterRules, flannelRules('10.42.0.0/16'), ciliumRules, staleHostPortRules(() => true)]
 const removed = (text: string) => {
@@ -71,7 +71,7 @@ describe('with any other rules between those that are removed', () => {
           const chain = /^(?::|-A )(\S+)/.exec(bare)?.[1] ?? ''
           return !chains.has(chain) && !rules.has(bare)
         })
-        expect(after).toBe(expected.join('\n'))
+        expect(after).toBe(asInFacts(expected.join('\n')))
         for (const { line } of planted) expect(after).toContain(line)
       }),
       { numRuns: 50 },
