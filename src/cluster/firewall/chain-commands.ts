@@ -12,31 +12,27 @@ export const isNft = ({ place }: Place): boolean => place.program === 'nft'
 export const shellWords = (words: readonly string[]): string =>
   words.map((word) => (word === '!' ? word : readableCommand([word]))).join(' ')
 
-/** A rule is given as a shell must get it. */
-export interface ChainCommands {
-  /** Before the owner's rules. It stays behind kube-router's jump, so that it lets no pod past its policies. */
-  insert(rule: string): string
-  append(rule: string, chain?: string): string
-  create(chain: string): string
-}
-
-export function chainCommands(node: NodeFacts, where: Place): ChainCommands {
+/**
+ * A rule is given as a shell must get it. `insert` puts it before the owner's rules. It stays behind kube-router's jump, so that it
+ * lets no pod past its policies.
+ */
+export function chainCommands(node: NodeFacts, where: Place) {
   const { program, table, chain: base } = where.place
   if (isNft(where)) {
     const nft = (verb: string, chain: string) =>
       `${commandOn(node, program)} ${verb} ${shellWords([...table.split(' '), chain])}`
     return {
-      insert: (rule) => `${nft('insert rule', base)} ${rule}`,
-      append: (rule, chain = base) => `${nft('add rule', chain)} ${rule}`,
-      create: (chain) => nft('add chain', chain),
+      insert: (rule: string) => `${nft('insert rule', base)} ${rule}`,
+      append: (rule: string, chain = base) => `${nft('add rule', chain)} ${rule}`,
+      create: (chain: string) => nft('add chain', chain),
     }
   }
   const iptables = (verb: string, chain: string) =>
     `${commandOn(node, program)} ${shellWords([...(table === 'filter' ? [] : ['-t', table]), verb, chain])}`
   return {
-    insert: (rule) => `${iptables('-I', base)}${where.leading === 0 ? '' : ` ${where.leading + 1}`} ${rule}`,
-    append: (rule, chain = base) => `${iptables('-A', chain)} ${rule}`,
-    create: (chain) => iptables('-N', chain),
+    insert: (rule: string) => `${iptables('-I', base)}${where.leading === 0 ? '' : ` ${where.leading + 1}`} ${rule}`,
+    append: (rule: string, chain = base) => `${iptables('-A', chain)} ${rule}`,
+    create: (chain: string) => iptables('-N', chain),
   }
 }
 
@@ -50,10 +46,8 @@ export function fromSources(where: Place, sources: readonly string[], isNegated 
 export const toPort = (where: Place, { protocol, port }: { protocol: string; port: number }): string =>
   isNft(where) ? `${protocol} dport ${port}` : `-p ${protocol} --dport ${port}`
 
-export const onLink = (where: Place, link: string, isNegated = false): string =>
-  isNft(where)
-    ? `iifname ${isNegated ? '!= ' : ''}${shellWords([`"${link}"`])}`
-    : shellWords([...(isNegated ? ['!'] : []), '-i', link])
+export const onLink = (where: Place, link: string): string =>
+  shellWords(isNft(where) ? ['iifname', `"${link}"`] : ['-i', link])
 
 export const verdictIn = (where: Place, verdict: 'accept' | 'drop' | 'return'): string =>
   isNft(where) ? verdict : `-j ${verdict.toUpperCase()}`

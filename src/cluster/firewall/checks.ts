@@ -13,7 +13,7 @@ import { isOn, type Values } from '../values/paths.ts'
 import { valuesAsked } from '../values/ports.ts'
 import { bridgeRulesForPods } from './bridge-rules.ts'
 import { ciliumDatapath, type Datapath, flannelDatapath, type Listener } from './datapath.ts'
-import { closesAnything, type Firewall, firewallOf, isClosed, unjudgedRules } from './firewall.ts'
+import { closesAnything, type Firewall, firewallOf, firewallsOf, isClosed, unjudgedRules } from './firewall.ts'
 import { clusterAt, howToClose } from './how-to-close.ts'
 import { howToOpen } from './how-to-open.ts'
 import { idleRules, ruleName } from './idle-rules.ts'
@@ -125,9 +125,8 @@ const tunnelOf = ({ listeners }: Datapath): Listener | undefined => listeners.fi
 export const tunnelNew = about('tunnel-new', 'no new port leads to the pods')
 
 /** Where a stranger reaches this port of the node. The tunnel runs over the nodes' IPv4 addresses. */
-function openSides(facts: Facts, node: NodeFacts, datapath: Datapath, port: Listener): Side[] {
-  const firewall = firewallOf(node)
-  return sidesOf(facts, node, datapath.podRanges.slice(0, 1)).filter((side) =>
+function openSides(facts: Facts, firewall: Firewall, datapath: Datapath, port: Listener): Side[] {
+  return sidesOf(facts, firewall.node, datapath.podRanges.slice(0, 1)).filter((side) =>
     side.strangers.usual.some((source) => !isClosed(firewall, toListener(side, port), datapath, { source })),
   )
 }
@@ -135,16 +134,16 @@ function openSides(facts: Facts, node: NodeFacts, datapath: Datapath, port: List
 const isOpen = (...given: Parameters<typeof openSides>): boolean => openSides(...given).length > 0
 
 /** A tunnel that strangers would reach on these nodes. With WireGuard, the nodes' own packets arrive on another interface. */
-function tunnelOpens(facts: Facts, nodes: readonly NodeFacts[], datapath: Datapath, port: Listener): Finding {
+function tunnelOpens(facts: Facts, firewalls: readonly Firewall[], datapath: Datapath, port: Listener): Finding {
   const hasWireguard = usesWireguard(datapath.values)
-  const commands = nodes.flatMap((node) =>
-    openSides(facts, node, datapath, port).flatMap((side) =>
-      howToClose(node, firewallOf(node), side, port, hasWireguard ? [] : clusterAt(facts, node, side)),
+  const commands = firewalls.flatMap((firewall) =>
+    openSides(facts, firewall, datapath, port).flatMap((side) =>
+      howToClose(firewall, side, port, hasWireguard ? [] : clusterAt(facts, firewall.node, side)),
     ),
   )
   const harm = tunnelNew.harms(
     [openingName(facts, { ...port, address: null })],
-    `${port.what} listens at ${port.port}/udp on ${firstFew(nodes.map(({ name }) => name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
+    `${port.what} listens at ${port.port}/udp on ${firstFew(firewalls.map(({ node }) => node.name))}, and anyone who reaches it can send packets to pods. Today no port allows that`,
     `on each of these nodes, now and at every boot: close ${port.port}/udp ${hasWireguard ? 'on every interface but cilium_wg0' : 'to all but the nodes'}`,
   )
   return withCommands(harm, commands)
@@ -154,9 +153,10 @@ function tunnelOpens(facts: Facts, nodes: readonly NodeFacts[], datapath: Datapa
 export function nodesClosingFlannelPort(facts: Facts): string[] {
   const flannel = flannelDatapath(facts)
   const port = tunnelOf(flannel)
-  return Object.values(facts.nodes)
-    .filter((node) => port && closesAnything(firewallOf(node)) && !isOpen(facts, node, flannel, port))
-    .map(({ name }) => name)
+  if (port === undefined) return []
+  return firewallsOf(facts).flatMap((firewall) =>
+    closesAnything(firewall) && !isOpen(facts, firewall, flannel, port) ? firewall.node.name : [],
+  )
 }
 
 /**
@@ -174,14 +174,14 @@ export function flannelPortClosed(
   const from = ciliumDatapath(values, to.podRanges)
   const [former, next] = [tunnelOf(from), tunnelOf(to)]
   if (next === undefined) return []
-  const counts = (node: NodeFacts) => {
+  const counts = ({ node, unread }: Firewall) => {
     if (before === undefined) return true
     const was = before.nodes[node.name]
-    const isKnown = Object.values(node.netfilter.rulesets).some(Boolean) && firewallOf(node).unread.length === 0
-    return was !== undefined && isKnown && (closing.includes(node.name) || !isOpen(before, was, to, next))
+    const isKnown = Object.values(node.netfilter.rulesets).some(Boolean) && unread.length === 0
+    return was !== undefined && isKnown && (closing.includes(node.name) || !isOpen(before, firewallOf(was), to, next))
   }
-  const opened = Object.values(facts.nodes).filter(
-    (node) => counts(node) && isOpen(facts, node, to, next) && !(former && isOpen(facts, node, from, former)),
+  const opened = firewallsOf(facts).filter(
+    (one) => counts(one) && isOpen(facts, one, to, next) && !(former && isOpen(facts, one, from, former)),
   )
   return opened.length === 0 ? [] : [tunnelOpens(facts, opened, to, next)]
 }
@@ -205,23 +205,20 @@ export function rulesOutliveCilium(facts: Facts, before?: Facts): Finding[] {
 }
 
 /** WireGuard and host-gw had no port that takes a stranger's packets for pods. */
-function firstTunnel({ facts, from, to }: Transition, nodes: readonly NodeFacts[]): Finding[] {
+function firstTunnel({ facts, from, to }: Transition, firewalls: readonly Firewall[]): Finding[] {
   const next = tunnelOf(to)
   if (tunnelOf(from) !== undefined || next === undefined) return []
-  const open = nodes.filter((node) => isOpen(facts, node, to, next))
+  const open = firewalls.filter((one) => isOpen(facts, one, to, next))
   if (open.length === 0) return [tunnelNew.fine(`the nodes' firewalls close ${next.port}/udp to strangers`)]
   return [tunnelOpens(facts, open, to, next)]
 }
 
 /** For a Cilium that gets a tunnel. A move tries the port itself, and WireGuard brings the packets in on another interface. */
-function tunnelPasses(
-  { facts, from, to }: Transition,
-  nodes: readonly { node: NodeFacts; firewall: Firewall }[],
-): Finding[] {
+function tunnelPasses({ facts, from, to }: Transition, firewalls: readonly Firewall[]): Finding[] {
   const next = tunnelOf(to)
   if (!from.isCilium || next === undefined || tunnelOf(from)?.port === next.port || usesWireguard(to.values)) return []
-  const closing = nodes.flatMap(({ node, firewall }) => {
-    const refusals = otherNodesRefused(facts, node, firewall, next)
+  const closing = firewalls.flatMap((firewall) => {
+    const [{ node }, refusals] = [firewall, otherNodesRefused(facts, firewall, next)]
     const device = clusterDevice(facts, node.name)?.name
     const commands = howToOpen(node, nodeAddresses(facts), [next], () => refusals, device)
     return refusals.map(({ rule }) => ({ node: node.name, rule: rule.text, commands }))
@@ -250,19 +247,16 @@ function transitionOf(facts: Facts, { cilium }: Inventory, before: Values | 'fla
   }
 }
 
-const openingsIn = (transition: Transition, nodes: readonly { node: NodeFacts; firewall: Firewall }[]): Opening[] =>
-  nodes.flatMap(({ node, firewall }) => (closesAnything(firewall) ? openingsOn(transition, node, firewall) : []))
-
-const withFirewalls = (nodes: readonly NodeFacts[]) => nodes.map((node) => ({ node, firewall: firewallOf(node) }))
-
 /**
  * For stages that follow a move. The move's own advice closes again what flannel's rules close today, and the stages would open that
  * once more. So it is named in the same plan.
  */
 export function firewallKeptAfterMove(facts: Facts, inventory: Inventory, start: Values, end: Values): Finding[] {
-  const nodes = withFirewalls(Object.values(facts.nodes))
-  const between = (before: Values | 'flannel', after: Values) =>
-    openingsIn(transitionOf(facts, inventory, before, after), nodes)
+  const firewalls = firewallsOf(facts)
+  const between = (before: Values | 'flannel', after: Values) => {
+    const transition = transitionOf(facts, inventory, before, after)
+    return firewalls.flatMap((one) => openingsOn(transition, one))
+  }
   const keyOf = ({ node, name, cause }: Opening) => `${node} ${name} ${cause}`
   const known = new Set([...between('flannel', start), ...between(start, end)].map(keyOf))
   const more = between('flannel', end).filter((one) => !known.has(keyOf(one)))
@@ -280,21 +274,19 @@ export function firewallKept(
 ): Finding[] {
   const transition = transitionOf(facts, inventory, before, after)
   const ranges = transition.to.podRanges
-  const nodes = withFirewalls(judged)
-  const openings = openingsIn(transition, nodes)
-  const closing = nodes.flatMap(({ node, firewall }) =>
-    closesAnything(firewall) ? closingRulesOn(transition, node, firewall) : [],
-  )
+  const firewalls = judged.map(firewallOf)
+  const openings = firewalls.flatMap((one) => openingsOn(transition, one))
+  const closing = firewalls.flatMap((one) => closingRulesOn(transition, one))
   const named = new Set(openings.map(({ rule }) => rule))
   const ofBridges = (node: NodeFacts) =>
     withoutCommands(node, before === 'flannel' ? bridgeRulesForPods(node, transition.from.podRanges) : []).map(
       (one) => ({ ...one, cause: 'bridge' as const }),
     )
-  const idle = nodes
-    .flatMap(({ node, firewall }) => [...idleRules(transition, node, firewall), ...ofBridges(node)])
+  const idle = firewalls
+    .flatMap((one) => [...idleRules(transition, one), ...ofBridges(one.node)])
     .filter(({ rule }) => !named.has(rule))
-  const unjudged = nodes.flatMap(({ node, firewall }) =>
-    withoutCommands(node, [...firewall.unread.map((table) => `nft list table ${table}`), ...unjudgedRules(firewall)]),
+  const unjudged = firewalls.flatMap((one) =>
+    withoutCommands(one.node, [...one.unread.map((table) => `nft list table ${table}`), ...unjudgedRules(one)]),
   )
   const found = [
     ...openingFindings(openings, inventory.accept, ranges),
@@ -304,7 +296,7 @@ export function firewallKept(
       'would drop packets from or to pods that pass today: the pods get other interfaces, and Cilium translates Services earlier',
       `before these rules, accept the same packets by Cilium's interfaces, or by the pod range ${ranges.join(' and ')}`,
     ),
-    ...tunnelPasses(transition, nodes),
+    ...tunnelPasses(transition, firewalls),
     ...[...Map.groupBy(idle, ({ cause }) => causes[cause])].flatMap(([{ why, keep }, some]) =>
       ruleHarm(kept, some, `will stop working: ${why}`, `if you need these rules, ${keep}`),
     ),
@@ -315,5 +307,5 @@ export function firewallKept(
       'compare them with docs/firewalls.md#rules-that-stop-working, and replace those that stop working',
     ),
   ]
-  return [...orFine(found, kept, 'no firewall rule was found to stop working'), ...firstTunnel(transition, judged)]
+  return [...orFine(found, kept, 'no firewall rule was found to stop working'), ...firstTunnel(transition, firewalls)]
 }

@@ -8,13 +8,13 @@ import { wireguardPort } from '../values/like-flannel.ts'
 import { isOn, type Values } from '../values/paths.ts'
 import { valueAt } from '../values/value-checks.ts'
 
-export interface Listener {
+export interface Port {
   protocol: 'tcp' | 'udp'
   port: number
-  what: string
   /** It takes packets for pods from whoever reaches it. */
   isTunnel?: true
 }
+export type Listener = Port & { what: string }
 
 export interface Datapath {
   isCilium: boolean

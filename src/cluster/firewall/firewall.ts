@@ -1,6 +1,6 @@
 /** All rules of a node's owner, and which packets they stop. Pure. */
-import type { NodeFacts } from '../../model/facts/facts.ts'
-import { rulesetNames } from '../netfilter/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { type RulesetName, rulesetNames } from '../netfilter/facts.ts'
 import type { Datapath } from './datapath.ts'
 import { chainsOfEbtables } from './from-ebtables.ts'
 import { chainsOfIptables } from './from-iptables.ts'
@@ -20,6 +20,7 @@ import {
 } from './rules.ts'
 
 export interface Firewall {
+  node: NodeFacts
   /** `closers`: those of `reached` that drop or reject. */
   chains: (BaseChain & { reached: Reached[]; closers: Reached[] })[]
   /** Tables of nftables that were not read or not understood. */
@@ -80,34 +81,35 @@ export const bridgeChainsOf = ({ netfilter }: NodeFacts): BaseChain[] => [
   ...Object.entries(netfilter.ebtables ?? {}).flatMap(([table, listing]) => chainsOfEbtables(table, listing)),
 ]
 
-export function nftChainsOf({ netfilter }: NodeFacts): { chains: BaseChain[]; unread: string[] } {
-  const listings = new Map(Object.entries(netfilter.nftListings ?? {}))
-  const tables = netfilter.nftTables
+export function firewallOf(node: NodeFacts): Firewall {
+  const { rulesets, nftTables, nftListings = {} } = node.netfilter
+  const listings = new Map(Object.entries(nftListings))
+  const tables = nftTables
     .filter((table) => !/ (kube-proxy|flannel-ipv[46]|cni[-_]migrate.*)$/.test(table))
     .map((table) => {
       const listing = listings.get(table)
-      const chains = listing === undefined ? null : chainsOfNft(table, listing)
-      return { table, chains: isOfBridges(table) && chains !== null ? [] : chains }
+      return { table, chains: listing === undefined ? null : chainsOfNft(table, listing) }
     })
-  return {
-    chains: tables.flatMap(({ chains }) => chains ?? []),
-    unread: tables.flatMap(({ table, chains }) => (chains === null ? table : [])),
-  }
-}
-
-export function firewallOf(node: NodeFacts): Firewall {
-  const { chains, unread } = nftChainsOf(node)
-  const saved = rulesetNames.flatMap((name) => chainsOfIptables(name, node.netfilter.rulesets[name] ?? '', node.name))
-  const all = [...saved, ...chains].map((base) => ({ ...base, reached: reachedFrom(base) }))
+  const all = [
+    ...rulesetNames.flatMap((name) => chainsOfIptables(name, rulesets[name] ?? '', node.name)),
+    ...tables.flatMap(({ table, chains }) => (isOfBridges(table) ? [] : (chains ?? []))),
+  ].map((base) => ({ ...base, reached: reachedFrom(base) }))
   const isCopied = copiesIn(all)
   return {
+    node,
     chains: all.map((base) => ({
       ...base,
       closers: closersOf(base.reached, (one) => base.isSharedForward && isCopied(one)),
     })),
-    unread,
+    unread: tables.flatMap(({ table, chains }) => (chains === null ? table : [])),
   }
 }
+
+export const firewallsOf = ({ nodes }: Facts): Firewall[] => Object.values(nodes).map(firewallOf)
+
+/** The chains of the table filter, in one backend and family of iptables. */
+export const filterChains = ({ chains }: Firewall, ruleset: RulesetName): Firewall['chains'] =>
+  chains.filter(({ place }) => place.program === ruleset.replace('-', 'tables-') && place.table === 'filter')
 
 export const closesAnything = ({ chains }: Firewall): boolean => chains.some(({ closers }) => closers.length > 0)
 
@@ -167,6 +169,3 @@ export const closuresOf = ({ chains }: Firewall, passage: Passage, datapath: Dat
           .map((choice) => ({ rule: closer.rule, base, choice })),
       )
   })
-
-/** For now and for later. A reload would empty iptables: policies are then open until kube-router's next sync. */
-export const forFirewalld = (option: string): string => `firewall-cmd ${option} && firewall-cmd --permanent ${option}`

@@ -105,9 +105,7 @@ export function chainsOfIptables(name: RulesetName, saved: string, node: string)
     return table.chains
       .filter(({ policy }) => policy !== null)
       .map((chain): BaseChain => {
-        const isSharedForward = isShared && table.name === 'filter' && chain.name === 'FORWARD'
-        // There, flannel accepts the packets of pods before the policy.
-        const drops = chain.policy === 'DROP' && !isSharedForward
+        const drops = chain.policy === 'DROP'
         const leadsToKubernetes = own
           .filter((rule) => rule.chain === chain.name)
           .map((rule) => ofKubernetes.test(targetOf(rule) ?? ''))
@@ -120,7 +118,7 @@ export function chainsOfIptables(name: RulesetName, saved: string, node: string)
           rules: chains.get(chain.name) ?? [],
           policy: drops ? { text: `${place} -P ${chain.name} DROP`, conditions: [], action: { kind: 'drop' } } : null,
           chains,
-          isSharedForward,
+          isSharedForward: isShared && table.name === 'filter' && chain.name === 'FORWARD',
         }
       })
   })

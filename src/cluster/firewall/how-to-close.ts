@@ -13,7 +13,7 @@ import { valuesOf } from './rules.ts'
 import type { Side } from './sides.ts'
 
 /** Where the owner closes the node's ports today, or else INPUT of the iptables that Kubernetes uses. */
-function inputOf({ netfilter }: NodeFacts, { chains }: Firewall, { family }: Side): Place {
+function inputOf({ node: { netfilter }, chains }: Firewall, { family }: Side): Place {
   const inputs = chains.filter(
     ({ hook, place, conditions }) =>
       hook === 'input' && place.table !== 'nat' && valuesOf(conditions, 'family').every((one) => one === family),
@@ -44,16 +44,11 @@ export function clusterAt({ kube }: Facts, node: NodeFacts, side: Side, keptOut?
 }
 
 /** The rules are for the side's interface alone, so the node's own pods and programs still reach the port. */
-export function howToClose(
-  node: NodeFacts,
-  firewall: Firewall,
-  side: Side,
-  listener: Listener,
-  admitted: readonly string[],
-): NodeCommand[] {
+export function howToClose(firewall: Firewall, side: Side, listener: Listener, admitted: string[]): NodeCommand[] {
+  const { node } = firewall
   const stranger = { ...listener, source: side.strangers.usual[0] ?? side.address, device: side.link }
   const ofManager = closingCommands(node, admitted, stranger)
-  const where = inputOf(node, firewall, side)
+  const where = inputOf(firewall, side)
   const { insert, create, append } = chainCommands(node, where)
   const [match, drop] = [`${onLink(where, side.link)} ${toPort(where, listener)}`, verdictIn(where, 'drop')]
 

@@ -3,7 +3,7 @@ import type { NodeCommand } from '../../engine/model.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import { chainCommands, fromSources, isNft, onLink, toPort, verdictIn } from './chain-commands.ts'
 import type { Refusal } from './firewall.ts'
-import { openingCommands, trustingCommands } from './managers.ts'
+import { type ManagerCommands, openingCommands, trustingCommands } from './managers.ts'
 import type { OwnPort } from './own-node.ts'
 import type { BaseChain } from './rules.ts'
 
@@ -15,13 +15,19 @@ function matchFor(base: BaseChain, port: OwnPort, isIpv6: boolean): string {
   return isNft(base) ? `${icmp} type echo-request` : `-p ${icmp} --${icmp}-type echo-request`
 }
 
-/** The chains that refuse, without those for which their manager has a command. It would delete another's rule. */
-function unmanaged(refusals: readonly Refusal[], isManaged: { ufw: boolean; firewalld: boolean }): BaseChain[] {
+/** The managers' commands, and a rule in each other chain that refuses. A manager would delete another's rule. */
+function accepting(
+  node: NodeFacts,
+  { ufw, firewalld }: ManagerCommands,
+  refusals: readonly Refusal[],
+  matchIn: (base: BaseChain) => string,
+): NodeCommand[] {
   const isOfUfw = ({ chains }: BaseChain) => chains.keys().some((name) => name.startsWith('ufw'))
   const isOfFirewalld = ({ place, chains }: BaseChain) => / firewalld$/.test(place.table) || chains.has('INPUT_ZONES')
-  return refusals
-    .map(({ base }) => base)
-    .filter((base) => !(isManaged.ufw && isOfUfw(base)) && !(isManaged.firewalld && isOfFirewalld(base)))
+  const insertions = refusals
+    .filter(({ base }) => !(ufw.length > 0 && isOfUfw(base)) && !(firewalld.length > 0 && isOfFirewalld(base)))
+    .map(({ base }) => chainCommands(node, base).insert(`${matchIn(base)} ${verdictIn(base, 'accept')}`))
+  return [...ufw, ...firewalld, ...insertions].map((command) => ({ node: node.name, command }))
 }
 
 /**
@@ -37,34 +43,18 @@ export function howToOpen(
   device?: string,
 ): NodeCommand[] {
   const isIpv6 = sources.some((one) => one.includes(':'))
-  return ports
-    .flatMap((port) => {
-      const { ufw, firewalld } = openingCommands(node, sources, { ...port, device })
-      const insertions = unmanaged(refusals(port), { ufw: ufw.length > 0, firewalld: firewalld.length > 0 }).map(
-        (base) =>
-          chainCommands(node, base).insert(
-            `${device === wireguardLink ? onLink(base, device) : fromSources(base, sources)} ${matchFor(base, port, isIpv6)} ${verdictIn(base, 'accept')}`,
-          ),
-      )
-      return [...ufw, ...firewalld, ...insertions]
-    })
-    .map((command) => ({ node: node.name, command }))
+  const from = (base: BaseChain) => (device === wireguardLink ? onLink(base, device) : fromSources(base, sources))
+  return ports.flatMap((port) => {
+    const ofManagers = openingCommands(node, sources, { ...port, device })
+    return accepting(node, ofManagers, refusals(port), (base) => `${from(base)} ${matchFor(base, port, isIpv6)}`)
+  })
 }
 
 /**
  * For a finding that names every port.
  * @param refusals of `port`, which stands for them all
  */
-export function howToTrust(
-  node: NodeFacts,
-  range: string,
-  port: OwnPort,
-  refusals: readonly Refusal[] = [],
-): NodeCommand[] {
+export function howToTrust(node: NodeFacts, range: string, port: OwnPort, refusals: Refusal[] = []): NodeCommand[] {
   const ofManagers = trustingCommands(node, { ...port, source: range, device: undefined })
-  const isManaged = ofManagers.length > 0
-  const insertions = unmanaged(refusals, { ufw: isManaged, firewalld: isManaged }).map((base) =>
-    chainCommands(node, base).insert(`${fromSources(base, [range])} ${verdictIn(base, 'accept')}`),
-  )
-  return [...ofManagers, ...insertions].map((command) => ({ node: node.name, command }))
+  return accepting(node, ofManagers, refusals, (base) => fromSources(base, [range]))
 }

@@ -1,8 +1,7 @@
 /** Rules that lose their effect although nothing opens today, such as a mark, a log or a translation. Pure. */
 import { sha256 } from '../../engine/json.ts'
-import type { NodeCommand } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
-import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { flannelBridge, flannelInterfaces } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { routesInBpf, servesServices } from '../values/datapath.ts'
@@ -125,25 +124,18 @@ function forFormerPort({ from, to }: Transition, reached: readonly Reached[]): s
   return naming(former).map(({ rule }) => rule.text)
 }
 
-export function idleRules(
-  transition: Transition,
-  node: NodeFacts,
-  { chains }: Firewall,
-): (NamedRule & { cause: Cause })[] {
+export function idleRules(transition: Transition, { node, chains }: Firewall): (NamedRule & { cause: Cause })[] {
   const isCopied = copiesIn(chains)
-  const named = (rule: string, cause: Cause, commands: NodeCommand[] = []) => ({
-    node: node.name,
-    rule,
-    cause,
-    commands,
-  })
+  const named = (rule: string, cause: Cause) => ({ node: node.name, rule, cause, commands: [] })
   return chains.flatMap((base) => {
     const ofKind = (...kinds: string[]) => base.reached.filter(({ rule }) => kinds.includes(rule.action.kind))
     return [
       ...ofKind('other', 'drop').flatMap((one) => {
         const cause = causeOf(transition, base, one)
         if (cause !== 'forward') return cause === null ? [] : named(one.rule.text, cause)
-        return isCopied(one) ? [] : named(one.rule.text, cause, howToCopy(transition, node, base, one.rule))
+        return isCopied(one)
+          ? []
+          : { ...named(one.rule.text, cause), commands: howToCopy(transition, node, base, one.rule) }
       }),
       ...forFormerPort(transition, ofKind('other')).map((rule) => named(rule, 'tunnel')),
     ]

@@ -4,7 +4,6 @@ import { readableCommand } from '../../base/quote.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import type { FirewallFacts } from '../host/firewall.ts'
-import { forFirewalld } from './firewall.ts'
 
 /*
  * K3s asks firewalld and ufw to trust its own range. A final REJECT in INPUT may not show on flannel, because
@@ -102,6 +101,9 @@ const forEach = (sources: readonly string[], line: (source: string) => string): 
 
 const familyOf = (address: string): string => (address.includes(':') ? 'ipv6' : 'ipv4')
 
+/** For now and for later. A reload would empty iptables: policies are then open until kube-router's next sync. */
+const forFirewalld = (option: string): string => `firewall-cmd ${option} && firewall-cmd --permanent ${option}`
+
 const richRule = (zone: Zone | undefined, rule: string): string =>
   forFirewalld(`${zone ? `--zone=${readableCommand([zone.name])} ` : ''}--add-rich-rule="rule ${rule}"`)
 
@@ -109,8 +111,10 @@ const richRule = (zone: Zone | undefined, rule: string): string =>
 const allowIn = (ufw: Ufw, packets: readonly Packet[]): string =>
   packets.some((packet) => ruleFor(ufw, packet)) ? 'ufw prepend allow' : 'ufw allow'
 
+export type ManagerCommands = Record<'ufw' | 'firewalld', string[]>
+
 /** Lets everything in from the packet's source. */
-export function trustingCommands({ firewall }: NodeFacts, packet: Packet): string[] {
+export function trustingCommands({ firewall }: NodeFacts, packet: Packet): ManagerCommands {
   const { ufw, firewalld } = firewall ?? {}
   const source = readableCommand([packet.source])
   // A source that has a zone keeps it.
@@ -118,10 +122,10 @@ export function trustingCommands({ firewall }: NodeFacts, packet: Packet): strin
   const inFirewalld = zone
     ? richRule(zone, `family=${familyOf(source)} source address=${source} accept`)
     : forFirewalld(`--zone=trusted --add-source=${source}`)
-  return [
-    ...(ufw && byUfw(ufw, packet) !== 'open' ? [`${allowIn(ufw, [packet])} from ${source}`] : []),
-    ...(firewalld && byFirewalld(firewalld, packet) !== 'open' ? [inFirewalld] : []),
-  ]
+  return {
+    ufw: ufw && byUfw(ufw, packet) !== 'open' ? [`${allowIn(ufw, [packet])} from ${source}`] : [],
+    firewalld: firewalld && byFirewalld(firewalld, packet) !== 'open' ? [inFirewalld] : [],
+  }
 }
 
 /** Opens one port to these sources, in each manager that stops one of them. The command line of ufw has no rules for ICMP. */
@@ -129,7 +133,7 @@ export function openingCommands(
   { firewall }: NodeFacts,
   sources: readonly string[],
   wanted: Omit<Packet, 'source'>,
-): { ufw: string[]; firewalld: string[] } {
+): ManagerCommands {
   const { ufw, firewalld } = firewall ?? {}
   const { port, protocol } = wanted
   const packets = sources.map((source) => ({ ...wanted, source }))

@@ -2,7 +2,7 @@
 
 import type { NodeCommand } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
-import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { flannelBridge } from '../flannel/names.ts'
 import { backendOf, backends } from '../flannel/network.ts'
 import { blocksOf } from '../policies/ends.ts'
@@ -12,7 +12,7 @@ import { routesInBpf, servesServices } from '../values/datapath.ts'
 import { isNamed, wordsAt } from '../values/devices.ts'
 import { isOn } from '../values/paths.ts'
 import { type Datapath, flannelDatapath, type Listener } from './datapath.ts'
-import { type Closure, closuresOf, type Firewall, firewallOf, isClosed } from './firewall.ts'
+import { type Closure, closesAnything, closuresOf, type Firewall, isClosed } from './firewall.ts'
 import { clusterAt, howToClose } from './how-to-close.ts'
 import { howToCopy, howToPass } from './how-to-copy.ts'
 import { type End, type Passage, toListener, toServedPort, withPods } from './passages.ts'
@@ -49,8 +49,6 @@ export interface Transition {
 }
 
 interface Scene extends Transition {
-  node: string
-  host: NodeFacts
   firewall: Firewall
   side: Side
 }
@@ -60,18 +58,18 @@ const lost = ({ firewall, from, to }: Scene, before: Passage, after = before): C
 
 const copying = (scene: Scene, cause: Cause, { base, rule }: Closure): Pick<Opening, 'cause' | 'commands'> => ({
   cause,
-  commands: cause === 'forward' || cause === 'names' ? howToCopy(scene, scene.host, base, rule) : [],
+  commands: cause === 'forward' || cause === 'names' ? howToCopy(scene, scene.firewall.node, base, rule) : [],
 })
 
 /** Cilium's new ports are measured by the port that carries the pods' packets today. */
 function ofListeners(scene: Scene): Opening[] {
-  const { facts, from, to, node, host, firewall, side } = scene
+  const { facts, from, to, firewall, side } = scene
   const former = from.listeners.find(({ protocol }) => protocol === 'udp')
   if (former === undefined) return []
   const keptOut = closuresOf(firewall, toListener(side, former), from).flatMap(({ choice }) => choice.source ?? [])
   // With native routing, the pods of other nodes arrive with their own addresses.
   const admitted = ({ protocol }: Listener) => [
-    ...clusterAt(facts, host, side, keptOut),
+    ...clusterAt(facts, firewall.node, side, keptOut),
     ...(protocol === 'tcp' && scene.routesNatively
       ? to.podRanges.filter((one) => one.includes(':') === (side.family === 'ipv6'))
       : []),
@@ -80,12 +78,12 @@ function ofListeners(scene: Scene): Opening[] {
     .filter(({ port }) => !from.isCilium || !from.listeners.some((one) => one.port === port))
     .flatMap((listener) =>
       lost(scene, toListener(side, former), toListener(side, listener)).map(({ rule }) => ({
-        node,
+        node: firewall.node.name,
         name: openingName(facts, { ...listener, address: null }),
         what: `${listener.port}/${listener.protocol} (${listener.what})`,
         rule: rule.text,
         cause: listener.protocol === 'udp' ? 'tunnel' : 'listener',
-        commands: howToClose(host, firewall, side, listener, admitted(listener)),
+        commands: howToClose(firewall, side, listener, admitted(listener)),
       })),
     )
 }
@@ -118,24 +116,24 @@ function policiesDeny(scene: Scene, served: ServedPort, { choice }: Closure): bo
   )
 }
 
-const toPodBehind = ({ facts, node, side }: Scene, served: ServedPort): Passage =>
+const toPodBehind = ({ facts, firewall, side }: Scene, served: ServedPort): Passage =>
   toServedPort(side, served, {
     isAlone: facts.kube.nodes.length === 1,
-    isOnHost: served.pods.some((pod) => pod.hostNetwork && pod.node === node),
+    isOnHost: served.pods.some((pod) => pod.hostNetwork && pod.node === firewall.node.name),
   })
 
 function ofServedPorts(scene: Scene): Opening[] {
-  const { facts, from, to, node, side } = scene
+  const { facts, from, to, firewall, side } = scene
   const isByCilium = servesServices(to.values)
   function causeOf({ base }: Closure): Cause {
     if (isByCilium) return servesServices(from.values) ? 'host-routing' : 'services'
     return base.isSharedForward ? 'forward' : 'names'
   }
-  return servedAt(facts, scene.served, node, side.address).flatMap((served) =>
+  return servedAt(facts, scene.served, firewall.node.name, side.address).flatMap((served) =>
     lost(scene, toPodBehind(scene, served))
       .filter((closure) => !isByCilium || !(isLeftOut(scene, served) || policiesDeny(scene, served, closure)))
       .map((closure) => ({
-        node,
+        node: firewall.node.name,
         name: openingName(facts, served),
         what: `${served.port}/${served.protocol} (${served.what})`,
         rule: closure.rule.text,
@@ -153,7 +151,7 @@ const podDirections: readonly (readonly [End, End])[] = [
 ]
 
 function ofPods(scene: Scene): Opening[] {
-  const { facts, from, to, node, side } = scene
+  const { facts, from, to, firewall, side } = scene
   const tunnel = backends[backendOf(facts)].links?.[Number(side.family === 'ipv6')]
   return podDirections.flatMap((ends) => {
     const [client, server] = ends
@@ -165,7 +163,7 @@ function ofPods(scene: Scene): Opening[] {
     return [flannelBridge, ...(tunnel === undefined || server === 'outside' ? [] : [tunnel])]
       .flatMap((link) => lost(scene, withPods(side, ends, from, link)))
       .map((closure) => ({
-        node,
+        node: firewall.node.name,
         name: `${client} -> open:${server}/any`,
         what: `the way from ${client} to ${server}`,
         rule: closure.rule.text,
@@ -174,29 +172,27 @@ function ofPods(scene: Scene): Opening[] {
   })
 }
 
-const scenesAt = (sides: typeof sidesOf, transition: Transition, node: NodeFacts, firewall: Firewall): Scene[] =>
-  sides(transition.facts, node, [...transition.from.podRanges, ...transition.to.podRanges]).map((side) => ({
-    ...transition,
-    node: node.name,
-    host: node,
-    firewall,
-    side,
-  }))
+function scenesAt(sides: typeof sidesOf, transition: Transition, firewall: Firewall): Scene[] {
+  const { facts, from, to } = transition
+  const all = closesAnything(firewall) ? sides(facts, firewall.node, [...from.podRanges, ...to.podRanges]) : []
+  return all.map((side) => ({ ...transition, firewall, side }))
+}
 
-export const openingsOn = (transition: Transition, node: NodeFacts, firewall: Firewall): Opening[] => [
-  ...scenesAt(sidesOf, transition, node, firewall).flatMap((scene) => [...ofListeners(scene), ...ofServedPorts(scene)]),
-  ...scenesAt(routedSidesOf, transition, node, firewall).flatMap(ofPods),
+export const openingsOn = (transition: Transition, firewall: Firewall): Opening[] => [
+  ...scenesAt(sidesOf, transition, firewall).flatMap((scene) => [...ofListeners(scene), ...ofServedPorts(scene)]),
+  ...scenesAt(routedSidesOf, transition, firewall).flatMap(ofPods),
 ]
 
 /** The reverse: rules that let a pod's packet through a node today, and will stop it. A node's own ports have their own check. */
-export function closingRulesOn(transition: Transition, node: NodeFacts, firewall: Firewall): NamedRule[] {
+export function closingRulesOn(transition: Transition, firewall: Firewall): NamedRule[] {
   const { facts, from, to, served } = transition
+  const { node } = firewall
   const closing = (scene: Scene, { free, seenBy }: Passage) => lost({ ...scene, from: to, to: from }, { free, seenBy })
   return [
-    ...scenesAt(sidesOf, transition, node, firewall).flatMap((scene) =>
+    ...scenesAt(sidesOf, transition, firewall).flatMap((scene) =>
       servedAt(facts, served, node.name, scene.side.address).flatMap((one) => closing(scene, toPodBehind(scene, one))),
     ),
-    ...scenesAt(routedSidesOf, transition, node, firewall).flatMap((scene) => [
+    ...scenesAt(routedSidesOf, transition, firewall).flatMap((scene) => [
       ...closing(scene, withPods(scene.side, ['pods', 'outside'], from, flannelBridge)),
       ...closing(scene, withPods(scene.side, ['nodes', 'pods'], from, flannelBridge)),
     ]),
@@ -204,9 +200,9 @@ export function closingRulesOn(transition: Transition, node: NodeFacts, firewall
 }
 
 /** The rules that stop some packet from or to a pod of flannel. If they would not stop it with Cilium, that is an opening. */
-export function rulesStoppingPods(facts: Facts, node: NodeFacts): Set<string> {
-  const [firewall, today] = [firewallOf(node), flannelDatapath(facts)]
-  const closures = routedSidesOf(facts, node, today.podRanges).flatMap((side) =>
+export function rulesStoppingPods(facts: Facts, firewall: Firewall): Set<string> {
+  const today = flannelDatapath(facts)
+  const closures = routedSidesOf(facts, firewall.node, today.podRanges).flatMap((side) =>
     podDirections.flatMap((ends) => closuresOf(firewall, withPods(side, ends, today, flannelBridge), today)),
   )
   return new Set(closures.map(({ rule }) => rule.text))

@@ -4,7 +4,7 @@ import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { flannelBridge } from '../flannel/names.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { workloadTitle } from '../pods/workload.ts'
-import { ciliumDatapath, type Datapath, flannelDatapath, type Listener } from './datapath.ts'
+import { ciliumDatapath, type Datapath, flannelDatapath, type Listener, type Port } from './datapath.ts'
 import { type Firewall, type Refusal, refusalsOf } from './firewall.ts'
 import { type Choice, type Passage, toListener, withPods } from './passages.ts'
 import { valuesOf } from './rules.ts'
@@ -129,9 +129,12 @@ export function refusalsAt(facts: Facts, node: NodeFacts, firewall: Firewall, ad
   }
 }
 
-/** As `ownNodeRules`, for the pods of other nodes. Today they arrive with their node's address, and with native routing with their own. */
-export function otherNodeRules(facts: Facts, node: NodeFacts, firewall: Firewall, range: string): OwnNodeRules {
-  const isIpv6 = range.includes(':')
+/**
+ * Finds the rules that will keep the pods of other nodes from a port. Today they arrive with their node's address, and with native
+ * routing with their own.
+ */
+export function routedPodsRefused(facts: Facts, firewall: Firewall, range: string): (port: OwnPort) => Refusal[] {
+  const [{ node }, isIpv6] = [firewall, range.includes(':')]
   const nodes = facts.kube.nodes.map((one) => ({
     name: one.name,
     address: isIpv6 ? one.internalIp6 : one.internalIp,
@@ -142,10 +145,7 @@ export function otherNodeRules(facts: Facts, node: NodeFacts, firewall: Firewall
     name !== node.name && address ? { address, pod: addressesIn(pods && isInCidr(pods, range) ? pods : range)[0] } : [],
   )
   const admitted = (port: OwnPort) => clients.filter(({ address }) => refusals(port, { source: address }).length === 0)
-  return {
-    refusals: (port) => admitted(port).flatMap(({ pod = '' }) => refusals(port, { source: pod })),
-    isOpenToday: (port) => admitted(port).length > 0,
-  }
+  return (port) => admitted(port).flatMap(({ pod = '' }) => refusals(port, { source: pod }))
 }
 
 /** All of them, so that the commands for them are the same on each node. */
@@ -156,13 +156,8 @@ export const nodeAddresses = ({ kube }: Facts): string[] => kube.nodes.map(({ in
  * @param link on which its packets arrive, if not on that of the node's address. No probe can confirm a refusal there, so a node
  *   counts as a member of every set that a rule accepts or spares
  */
-export function otherNodesRefused(
-  facts: Facts,
-  node: NodeFacts,
-  firewall: Firewall,
-  port: Omit<Listener, 'what'>,
-  link?: string,
-): Refusal[] {
+export function otherNodesRefused(facts: Facts, firewall: Firewall, port: Port, link?: string): Refusal[] {
+  const { node } = firewall
   const own = facts.kube.nodes.find(({ name }) => name === node.name)?.internalIp ?? ''
   const refusals = refusalsAt(facts, node, firewall, own, link)
   const sources = nodeAddresses(facts).filter((source) => source !== own)

@@ -2,7 +2,7 @@
 import { isInCidr } from '../../model/facts/cidr.ts'
 import { flannelBridge } from '../flannel/names.ts'
 import { routesInBpf, servesServices } from '../values/datapath.ts'
-import type { Datapath, Listener } from './datapath.ts'
+import type { Datapath, Port } from './datapath.ts'
 import { type BaseChain, type Field, type Packet, portRange, type Reached, valuesOf } from './rules.ts'
 import type { ServedPort } from './served-ports.ts'
 import { addressesIn, type Freedom, type Side } from './sides.ts'
@@ -78,7 +78,7 @@ function podAddress(datapath: Datapath, side: Side, chosen: string | null = null
 }
 
 /** From a stranger to a program of the node. */
-export const toListener = (side: Side, { protocol, port, isTunnel }: Omit<Listener, 'what'>): Passage => ({
+export const toListener = (side: Side, { protocol, port, isTunnel }: Port): Passage => ({
   free: { source: side.strangers },
   seenBy(base, datapath, choice) {
     const state = [datapath.isCilium && isTunnel ? 'untracked' : 'new']

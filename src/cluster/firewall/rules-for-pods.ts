@@ -1,9 +1,9 @@
 /** Rules that name the pods of one network, and have no copy for those of the other. Pure. */
 import { isInCidr } from '../../model/facts/cidr.ts'
-import type { NodeFacts } from '../../model/facts/facts.ts'
-import { type Firewall, nftChainsOf } from './firewall.ts'
+import { isNft } from './chain-commands.ts'
+import type { Firewall } from './firewall.ts'
 import { isOfFlannel } from './idle-rules.ts'
-import { type BaseChain, type Condition, type Field, type Reached, type Rule, reachedFrom } from './rules.ts'
+import type { Condition, Field, Reached, Rule } from './rules.ts'
 
 /** The pods of one network, as a rule can name them. */
 interface Pods {
@@ -24,7 +24,7 @@ const isFor = (family: string, { conditions }: Reached): boolean =>
  * Rules for the former pods, unless a rule at the same hook does the same to the next ones, in each of their families. Those in the
  * FORWARD that Kubernetes uses have no effect with Cilium, and neither has one that accepts in a chain that drops nothing.
  */
-function withoutCopy(chains: readonly (BaseChain & { reached: Reached[] })[], former: Pods, next: Pods): Rule[] {
+function withoutCopy(chains: Firewall['chains'], former: Pods, next: Pods): Rule[] {
   const goes = (value: string) => former.hasInterface(value) || former.ranges.some((range) => isInCidr(value, range))
   const isKept = (value: string) =>
     next.hasInterface(value) || next.ranges.some((range) => isInCidr(value, range) || isInCidr(range, value))
@@ -62,12 +62,8 @@ const textsOf = (rules: readonly Rule[]): string[] => [...new Set(rules.map(({ t
  * @param gone flannel's pod ranges, if Cilium has others
  * @returns as `spare` those that only accept at the node's own ports, which have a check of their own
  */
-export function nftRulesForFlannel(
-  node: NodeFacts,
-  gone: readonly string[],
-  podRanges: readonly string[],
-): { lost: string[]; spare: string[] } {
-  const chains = nftChainsOf(node).chains.map((base) => ({ ...base, reached: reachedFrom(base) }))
+export function nftRulesForFlannel(firewall: Firewall, gone: readonly string[], podRanges: readonly string[]) {
+  const chains = firewall.chains.filter(isNft)
   const rulesIn = (some: typeof chains) =>
     withoutCopy(some, { hasInterface: isOfFlannel, ranges: gone }, { hasInterface: isOfCilium, ranges: podRanges })
   const all = rulesIn(chains).filter(({ action }) => action.kind !== 'drop')

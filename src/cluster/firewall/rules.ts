@@ -106,15 +106,14 @@ export const meetsAll = (packet: Packet, conditions: readonly Condition[]): bool
 /** nftables allows 16. */
 const deepestJump = 32
 
-/** The rule or policy that drops or rejects a packet. null: it passes. */
-export function dropperOf(base: BaseChain, packet: Packet): Rule | null {
-  if (!meetsAll(packet, base.conditions)) return null
+/** The first rule that applies, and accepts or drops. null: the policy decides. */
+function deciderOf(base: BaseChain, applies: (rule: Rule) => boolean): Rule | null {
   // A chain that has decided nothing would decide nothing again.
   const visited = new Set<string>()
   function decide(rules: readonly Rule[], depth: number): Rule | null {
     for (const rule of rules) {
       const { action } = rule
-      if (action.kind === 'other' || !meetsAll(packet, rule.conditions)) continue
+      if (action.kind === 'other' || !applies(rule)) continue
       if (!('chain' in action)) return action.kind === 'return' ? null : rule
       const isNew = !visited.has(action.chain) && depth < deepestJump
       visited.add(action.chain)
@@ -123,9 +122,22 @@ export function dropperOf(base: BaseChain, packet: Packet): Rule | null {
     }
     return null
   }
-  const decided = decide(base.rules, 0) ?? base.policy
+  return decide(base.rules, 0)
+}
+
+/** In the FORWARD that Kubernetes uses, flannel accepts the packets of pods before the policy. */
+const policyForPods = ({ policy, isSharedForward }: BaseChain): Rule | null => (isSharedForward ? null : policy)
+
+/** The rule or policy that drops or rejects a packet. null: it passes. */
+export function dropperOf(base: BaseChain, packet: Packet): Rule | null {
+  if (!meetsAll(packet, base.conditions)) return null
+  const decided = deciderOf(base, ({ conditions }) => meetsAll(packet, conditions)) ?? policyForPods(base)
   return decided?.action.kind === 'drop' ? decided : null
 }
+
+/** Whether it drops the packets that meet no rule's conditions. */
+export const deniesOthers = (base: BaseChain): boolean =>
+  (deciderOf(base, ({ conditions }) => conditions.length === 0) ?? base.policy)?.action.kind === 'drop'
 
 /** A rule, with its own conditions and those of the jumps that lead to it. */
 export interface Reached {
@@ -148,5 +160,5 @@ export function reachedFrom(base: BaseChain): Reached[] {
       entered.set(chain, times + 1)
       return [here, ...within(base.chains.get(chain) ?? [], here.conditions, depth + 1)]
     })
-  return within([...base.rules, ...(base.policy ? [base.policy] : [])], base.conditions, 0)
+  return within(base.rules.concat(policyForPods(base) ?? []), base.conditions, 0)
 }

@@ -1,6 +1,6 @@
 import type { Finding, NodeCommand, Target } from '../../engine/model.ts'
 import { howToAccept, isAccepted } from '../facts/accepted.ts'
-import type { Facts, NodeFacts } from '../facts/facts.ts'
+import type { Facts, NodeFacts, NodeFamily } from '../facts/facts.ts'
 
 /** The title of each check that a loaded module has named, by its id. The manual lists them. */
 export const titles = new Map<string, string>()
@@ -123,11 +123,8 @@ export const withoutHowToAccept = (fix: string): string => fix.split(orAccept)[0
  */
 export const readAgain = 'plan again without --facts, so that the cluster is read again'
 
-/** Families that only pre-flight reads. */
-type PreflightFamily = 'kernel' | 'firewall' | 'upkeep'
-
 /** Judges one family of facts on each node. A node without these facts gets the finding "unknown". */
-export function onEachNode<F extends PreflightFamily>(
+export function onEachNode<F extends NodeFamily>(
   facts: Facts,
   family: F,
   check: Check,

@@ -1,25 +1,20 @@
-import { ciliumPodRange, ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
+import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
+import { flannelDatapath } from '../../cluster/firewall/datapath.ts'
+import { type Firewall, filterChains, firewallOf } from '../../cluster/firewall/firewall.ts'
 import { ruleName } from '../../cluster/firewall/idle-rules.ts'
 import { rulesStoppingPods } from '../../cluster/firewall/openings.ts'
+import { deniesOthers } from '../../cluster/firewall/rules.ts'
 import { nftRulesForFlannel } from '../../cluster/firewall/rules-for-pods.ts'
 import { flannelBridge, isFlannelTunnel } from '../../cluster/flannel/names.ts'
 import { backendOf, backends } from '../../cluster/flannel/network.ts'
 import { commandOn, installAdvice } from '../../cluster/host/programs.ts'
-import { rulesetNames } from '../../cluster/netfilter/facts.ts'
-import {
-  parse,
-  type Rule,
-  type Ruleset,
-  type Table,
-  tableOf,
-  targetOf,
-  wordsOf,
-} from '../../cluster/netfilter/ruleset.ts'
+import { type RulesetName, rulesetNames } from '../../cluster/netfilter/facts.ts'
+import { parse, type Rule, tableOf, targetOf, wordsOf } from '../../cluster/netfilter/ruleset.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
-import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine } from '../../model/steps/finding.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { about, firstFew, onEachNode, orFine } from '../../model/steps/finding.ts'
 
 const kubernetesChain = /^(KUBE-|CNI-|FLANNEL-|CILIUM_)/
 export const isKubernetesChain = (name: string): boolean => kubernetesChain.test(name)
@@ -63,109 +58,85 @@ function forAnyPod(rule: Rule, ranges: readonly string[]): string {
 }
 
 /** ufw always drops invalid packets, and those with a routing header. */
-const dropsValidPackets = (rule: Rule): boolean =>
+const dropsValidPackets = (rule: Pick<Rule, 'text'>): boolean =>
   /^(DROP|REJECT)$/.test(targetOf(rule) ?? '') && !/--rt-type |state INVALID /.test(rule.text)
 
 /**
- * Whether nothing is lost with a rule that only accepts. `own-rules-accept` says what pods would lose in INPUT.
- * @param isShared Kubernetes uses this backend, so Cilium accepts its pods in its FORWARD
+ * The rules of one rule set that name flannel's pods, and have no copy for Cilium's. Each has its table, as in `Firewall`.
+ * @returns as `spare` those that only accept, where no packet depends on that. `own-rules-accept` says what pods would lose in INPUT
  */
-function isSpare(table: Table, rule: Rule, isShared: boolean): boolean {
-  const isNeededIn = (chain: string) => {
-    const reached = rulesFrom(table, chain)
-    const denies = deniesOthers(table, chain) || reached.some(dropsValidPackets)
-    return denies && reached.some(({ text }) => text === rule.text)
-  }
-  if (table.name !== 'filter' || targetOf(rule) !== 'ACCEPT') return false
-  return !isNeededIn('OUTPUT') && (isShared || !isNeededIn('FORWARD'))
+function iptablesRulesForFlannel(firewall: Firewall, ruleset: RulesetName, isShared: boolean, ranges: PodRanges) {
+  const { name, netfilter } = firewall.node
+  const tables = parse(netfilter.rulesets[ruleset] ?? '', `${name}: ${ruleset}`)
+  const ofFlannel = (rule: Rule) => namesFlannel(rule, ranges.gone, ranges.next[0] ?? '')
+  const named = tables.flatMap((table) => {
+    // Only in Kubernetes' backend can a plain rule for the pod range be flannel's.
+    const foreign = table.rules.filter((rule) => !isShared || isForeign(rule))
+    // Cilium accepts its pods' packets before the owner's rules in filter's FORWARD, so their copies stand in mangle.
+    const inMangle = isShared && table.name === 'filter' ? tableOf(tables, 'mangle').rules : []
+    const copies = [...foreign, ...inMangle.filter(({ chain }) => chain === 'FORWARD')].filter((one) => !ofFlannel(one))
+    const ofCilium = new Set(copies.map((rule) => forAnyPod(rule, ranges.next)))
+    return foreign
+      .filter((rule) => ofFlannel(rule) && !ofCilium.has(forAnyPod(rule, ranges.today)))
+      .map(({ text }) => `${ruleset.replace('-', 'tables-')} -t ${table.name} ${text}`)
+  })
+  const needed = filterChains(firewall, ruleset)
+    // In the backend that Kubernetes uses, Cilium accepts its pods in FORWARD.
+    .filter(({ hook }) => hook === 'output' || (hook === 'forward' && !isShared))
+    .filter((base) => deniesOthers(base) || base.reached.some(({ rule }) => dropsValidPackets(rule)))
+    .flatMap(({ reached }) => reached.map(({ rule }) => rule.text))
+  const isSpare = (text: string) =>
+    /^\S+ -t filter /.test(text) && targetOf({ text }) === 'ACCEPT' && !needed.includes(text)
+  return Object.groupBy(named, (text) => (isSpare(text) ? 'spare' : 'lost'))
 }
 
-const onlyAccept = 'They only accept, and a port that pods would lose has a finding of its own'
-const ofNft = (rules: readonly string[]): string =>
-  `nftables has rules for flannel's pods, which will not apply to Cilium's: ${firstFew(rules)}`
+/** `gone`: those of `today`, unless Cilium keeps them. */
+type PodRanges = Record<'today' | 'gone' | 'next', readonly string[]>
 
 export const independent = about('foreign-rules', 'other firewall rules do not depend on flannel or kube-router')
 
 export function foreignRules(facts: Facts, move: Move): Finding[] {
-  const server = Object.values(facts.nodes).find((node) => node.unit.role === 'server')
-  const clusterCidrs = (server?.k3s.flags['cluster-cidr']?.value ?? '').split(',').filter((cidr) => cidr !== '')
-  const ranges = clusterCidrs.join(' and ')
+  const [today, next, backend] = [flannelDatapath(facts).podRanges, ciliumPodRanges(facts, move), backendOf(facts)]
   const isKept = move.kind === 'in-place'
-  const podCidr = ciliumPodRange(facts, move)
-  const [podRanges, backend] = [ciliumPodRanges(facts, move), backendOf(facts)]
-  const goesAway = isKept ? [flannelBridge, backends[backend].links?.[0] ?? []].flat().join(' or ') : ranges
+  const ranges = { today, gone: isKept ? [] : today, next }
+  const goesAway = isKept
+    ? [flannelBridge, backends[backend].links?.[0] ?? []].flat().join(' or ')
+    : today.join(' and ')
   const interfaces = `lxc+, cilium_host${backend === 'host-gw' ? '' : ' and cilium_vxlan'}`
-  const found = Object.values(facts.nodes).flatMap((node) => {
-    const { name, netfilter } = node
-    const here = independent.on(name)
-    const stopping = rulesStoppingPods(facts, node)
-    const native = nftRulesForFlannel(node, isKept ? [] : clusterCidrs, podRanges)
-    return [
-      ...rulesetNames.flatMap((ruleset) => {
-        const text = netfilter.rulesets[ruleset]
-        if (!text) return []
-        const parsed = parse(text, `${name}: ${ruleset}`)
-        const isShared = kubernetesChainLine.test(text)
-        const named = parsed.flatMap((table) => {
-          // Only in Kubernetes' backend can a plain rule for the pod range be flannel's.
-          const foreign = table.rules.filter((rule) => !isShared || isForeign(rule))
-          const ofFlannel = (rule: Rule) => namesFlannel(rule, isKept ? [] : clusterCidrs, podCidr)
-          // Cilium accepts its pods' packets before the owner's rules in filter's FORWARD, so their copies stand in mangle.
-          const copies = parsed
-            .filter((other) => isShared && table.name === 'filter' && other.name === 'mangle')
-            .flatMap(({ rules }) => rules)
-            .filter(({ chain }) => chain === 'FORWARD')
-          const ofCilium = new Set(
-            [...foreign, ...copies].filter((rule) => !ofFlannel(rule)).map((rule) => forAnyPod(rule, podRanges)),
-          )
-          const placed = ({ text }: Rule) => `${ruleset.replace('-', 'tables-')} -t ${table.name} ${text}`
-          return (
-            foreign
-              .filter((rule) => ofFlannel(rule) && !ofCilium.has(forAnyPod(rule, clusterCidrs)))
-              // These are judged by what opens.
-              .filter((rule) => !stopping.has(placed(rule)))
-              .map((rule) => ({
-                text: rule.text,
-                name: ruleName(placed(rule)),
-                isSpare: isSpare(table, rule, isShared),
-                isBypassed: isShared && table.name === 'filter' && rule.chain === 'FORWARD',
-              }))
-          )
-        })
-        const { spare = [], lost = [] } = Object.groupBy(named, (rule) => (rule.isSpare ? 'spare' : 'lost'))
-        const detail = (some: typeof named) =>
-          `${ruleset} has rules for ${isKept ? '' : `today's pod range ${ranges} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(some.map((rule) => rule.text))}`
-        const fix = isKept
-          ? `add the same rules for the pod range ${clusterCidrs[Number(ruleset.startsWith('ip6'))] ?? ranges}, or for Cilium's interfaces: ${interfaces}`
-          : `add the same rules for Cilium's pod range ${podCidr}`
-        const names = lost.map((rule) => rule.name)
-        const place = lost.some((rule) => rule.isBypassed)
-          ? '. Add those of FORWARD to the table mangle, with DROP in place of REJECT'
-          : ''
-        return [
-          ...(lost.length === 0 ? [] : [here.harms(names, detail(lost), fix + place)]),
-          ...(spare.length === 0 ? [] : [here.notes(`${detail(spare)}. ${onlyAccept}`, fix)]),
-          ...(isShared && filterOf(parsed).some((table) => deniesOthers(table, 'FORWARD'))
-            ? [
-                here.warns(
-                  `FORWARD drops by default in ${ruleset}. kube-router's ACCEPT rules will be removed, and Cilium adds its own only for its interfaces (k3s#7203)`,
-                  'if this node also forwards traffic that is not for pods, add rules that accept it',
-                ),
-              ]
-            : []),
-        ]
-      }),
-      ...(native.lost.length === 0
-        ? []
-        : [
-            here.harms(
-              native.lost.map(ruleName),
-              ofNft(native.lost),
-              `add the same rules for ${podRanges.join(' and ')}`,
-            ),
-          ]),
-      ...(native.spare.length === 0 ? [] : [here.notes(`${ofNft(native.spare)}. ${onlyAccept}`)]),
-    ]
+  const found = onEachNode(facts, 'netfilter', independent, ({ rulesets }, here, node) => {
+    const firewall = firewallOf(node)
+    // These are judged by what opens.
+    const stopping = rulesStoppingPods(facts, firewall)
+    function findingsOf(where: string, lost: readonly string[], spare: readonly string[], fix: string): Finding[] {
+      const detail = (rules: readonly string[]) =>
+        `${where} has rules for ${isKept ? '' : `today's pod range ${goesAway} or `}flannel's interfaces, which will not apply to Cilium's pods: ${firstFew(rules.map((text) => text.replace(/^\S+ -t \S+ /, '')))}`
+      const onlyAccept = 'They only accept, and a port that pods would lose has a finding of its own'
+      return [
+        ...(lost.length === 0 ? [] : [here.harms(lost.map(ruleName), detail(lost), fix)]),
+        ...(spare.length === 0 ? [] : [here.notes(`${detail(spare)}. ${onlyAccept}`, fix)]),
+      ]
+    }
+    const ofIptables = rulesetNames.flatMap((ruleset) => {
+      const isShared = kubernetesChainLine.test(rulesets[ruleset] ?? '')
+      const { lost: named = [], spare = [] } = iptablesRulesForFlannel(firewall, ruleset, isShared, ranges)
+      const lost = named.filter((text) => !stopping.has(text))
+      const fix = isKept
+        ? `add the same rules for the pod range ${today[Number(ruleset.startsWith('ip6'))] ?? today[0]}, or for Cilium's interfaces: ${interfaces}`
+        : `add the same rules for Cilium's pod range ${next[0]}`
+      const isBypassed = isShared && lost.some((text) => /^\S+ -t filter -A FORWARD /.test(text))
+      const place = isBypassed ? '. Add those of FORWARD to the table mangle, with DROP in place of REJECT' : ''
+      const findings = findingsOf(ruleset, lost, spare, fix + place)
+      const forward = filterChains(firewall, ruleset).find(({ hook }) => hook === 'forward')
+      if (!isShared || forward === undefined || !deniesOthers(forward)) return findings
+      return findings.concat(
+        here.warns(
+          `FORWARD drops by default in ${ruleset}. kube-router's ACCEPT rules will be removed, and Cilium adds its own only for its interfaces (k3s#7203)`,
+          'if this node also forwards traffic that is not for pods, add rules that accept it',
+        ),
+      )
+    })
+    const { lost, spare } = nftRulesForFlannel(firewall, ranges.gone, next)
+    return [...ofIptables, ...findingsOf('nftables', lost, spare, `add the same rules for ${next.join(' and ')}`)]
   })
   return orFine(found, independent, `no other rule names ${goesAway}, and Kubernetes' FORWARD accepts by default`)
 }
@@ -173,74 +144,22 @@ export function foreignRules(facts: Facts, move: Move): Finding[] {
 export const restorable = about('iptables-restorable', "iptables' tables have only rules that iptables can restore")
 
 export function rulesOfIptablesOnly(facts: Facts): Finding[] {
-  const found = Object.values(facts.nodes).flatMap(({ name, netfilter: { nativeRules = [] } }) =>
+  const found = onEachNode(facts, 'netfilter', restorable, ({ nativeRules = [] }, here, { name }) =>
     nativeRules.length === 0
-      ? []
-      : restorable
-          .on(name)
-          .blocks(
-            `on ${name}, nft has added rules to iptables' tables. iptables would restore these rules without their conditions: ${firstFew(nativeRules)}`,
-            'move these rules into a table of their own, such as "nft add table inet mine"; migrate never touches such a table',
-          ),
+      ? null
+      : here.blocks(
+          `on ${name}, nft has added rules to iptables' tables. iptables would restore these rules without their conditions: ${firstFew(nativeRules)}`,
+          'move these rules into a table of their own, such as "nft add table inet mine"; migrate never touches such a table',
+        ),
   )
   return orFine(found, restorable, 'yes')
-}
-
-/** The first rule set of a source's family whose INPUT denies by default. */
-export function denyingInput({ name, netfilter, firewall }: NodeFacts, source: string): string | undefined {
-  if (firewall?.ufw || firewall?.firewalld) return undefined
-  return rulesetNames
-    .filter((ruleset) => ruleset.startsWith('ip6') === source.includes(':'))
-    .find((ruleset) =>
-      filterOf(parse(netfilter.rulesets[ruleset] ?? '', `${name}: ${ruleset}`)).some((table) =>
-        deniesOthers(table, 'INPUT'),
-      ),
-    )
-}
-
-const filterOf = (ruleset: Ruleset): Table[] => ruleset.filter(({ name }) => name === 'filter')
-
-const rulesByChain = (table: Table) => Map.groupBy(table.rules, ({ chain }) => chain)
-
-/** Whether a built-in chain denies packets that match no condition: by its policy, or by a rule there or in a chain that it jumps to. */
-function deniesOthers(table: Table, builtIn: string): boolean {
-  const rules = rulesByChain(table)
-  const visited = new Set([builtIn])
-  const path = [(rules.get(builtIn) ?? []).values()]
-  for (let current = path.at(-1); current !== undefined; current = path.at(-1)) {
-    const { value: rule } = current.next()
-    const target = rule === undefined ? 'RETURN' : matchesAll(rule) ? (targetOf(rule) ?? '') : ''
-    if (target === 'ACCEPT') return false
-    if (target === 'DROP' || target === 'REJECT') return true
-    if (target === 'RETURN') path.pop()
-    const jumped = rules.get(target)
-    if (jumped === undefined || visited.has(target) || isKubernetesChain(target)) continue
-    visited.add(target)
-    path.push(jumped.values())
-  }
-  return table.chains.some(({ name, policy }) => name === builtIn && policy === 'DROP')
-}
-
-/** The rules of a chain and of all chains that it jumps to, except those of Kubernetes. */
-function rulesFrom(table: Table, first: string): Rule[] {
-  const rules = rulesByChain(table)
-  const names = new Set([first])
-  // A Set also visits what is added meanwhile.
-  for (const name of names)
-    for (const rule of rules.get(name) ?? []) {
-      const target = targetOf(rule)
-      if (target !== null && !isKubernetesChain(target)) names.add(target)
-    }
-  return [...names].flatMap((name) => rules.get(name) ?? [])
 }
 
 export const oneBackend = about('iptables-backend', 'Kubernetes has its rules in only one backend of iptables')
 
 export function oneIptablesBackend(facts: Facts): Finding[] {
-  return Object.values(facts.nodes).map((node) => {
-    const { name, netfilter, host } = node
+  return onEachNode(facts, 'netfilter', oneBackend, (netfilter, here, node) => {
     const saver = (backend: string) => commandOn(node, `iptables-${backend}-save`)
-    const here = oneBackend.on(name)
     const used = rulesetNames.filter((ruleset) => kubernetesChainLine.test(netfilter.rulesets[ruleset] ?? ''))
     const [backend, second] = new Set(used.map((ruleset) => ruleset.split('-')[1]))
     if (second !== undefined)
@@ -249,7 +168,7 @@ export function oneIptablesBackend(facts: Facts): Finding[] {
         "migrate removes the rules of kube-router and flannel from both backends. To remove kube-proxy's old rules too, reboot the node after the run",
       )
     if (backend !== undefined) return here.fine(backend)
-    return host.commands['iptables-nft-save'] === false && host.commands['iptables-legacy-save'] === false
+    return ['nft', 'legacy'].every((one) => node.host.commands[`iptables-${one}-save`] === false)
       ? here.unknown(
           'neither the node nor its K3s has iptables-save, so its rules cannot be read',
           installAdvice(node, ['iptables']),

@@ -1,8 +1,8 @@
 import { ciliumPodRanges, k3sPodRange } from '../../cluster/cilium/kept-range.ts'
-import type { Listener } from '../../cluster/firewall/datapath.ts'
+import type { Port } from '../../cluster/firewall/datapath.ts'
 import { firewallOf } from '../../cluster/firewall/firewall.ts'
 import { howToOpen, howToTrust, wireguardLink } from '../../cluster/firewall/how-to-open.ts'
-import { firewallVerdict, type Verdict } from '../../cluster/firewall/managers.ts'
+import { firewallVerdict } from '../../cluster/firewall/managers.ts'
 import { nodeAddresses, type OwnPort, otherNodesRefused } from '../../cluster/firewall/own-node.ts'
 import { flannelBridge, flannelVxlan } from '../../cluster/flannel/names.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
@@ -18,10 +18,19 @@ import { pathsOfValues } from '../../traffic/probes/node-paths.ts'
 import { anyOther, portsOfK3s } from './pods-accepted.ts'
 import { otherTunnelEnds } from './uplink.ts'
 
-/** The commands that open a port of this node to the nodes. Empty: its own rules don't close it. */
-function openingToNodes(facts: Facts, node: NodeFacts, port: Omit<Listener, 'what'>, link?: string): NodeCommand[] {
-  const refusals = () => otherNodesRefused(facts, node, firewallOf(node), port, link)
-  return howToOpen(node, nodeAddresses(facts), [port], refusals, link ?? clusterDevice(facts, node.name)?.name)
+const addressOf = ({ kube }: Facts, node: string): string =>
+  kube.nodes.find(({ name }) => name === node)?.internalIp ?? ''
+
+/**
+ * The commands that open a port of this node to the nodes. Empty: its own rules don't close it.
+ * @param from the nodes about which ufw and firewalld are asked
+ */
+function openingToNodes(facts: Facts, node: NodeFacts, port: Port, from: string[], link?: string): NodeCommand[] {
+  const device = link ?? clusterDevice(facts, node.name)?.name
+  const refusals = otherNodesRefused(facts, firewallOf(node), port, link)
+  const verdicts = from.map((name) => firewallVerdict(node, { ...port, source: addressOf(facts, name), device }))
+  const isClosed = refusals.length > 0 || verdicts.includes('closed')
+  return isClosed ? howToOpen(node, nodeAddresses(facts), [port], () => refusals, device) : []
 }
 
 export const allowsPods = about('firewall-pods', "the firewall allows Cilium's pods")
@@ -86,12 +95,6 @@ const isVital = ({ protocol, port, what }: Path) => protocol !== 'icmp' && port 
 /** If a program listens there, `refused` comes from a firewall. If none does, it comes from the node, which was reached. */
 const isThrough = ({ outcome, listening }: Path) => outcome === 'open' || (outcome === 'refused' && !listening)
 
-/** What the firewall of a path's destination does with it. */
-function verdictOn(facts: Facts, { from, to, port, protocol }: Path): Verdict {
-  const source = facts.kube.nodes.find(({ name }) => name === from)?.internalIp ?? ''
-  return firewallVerdict(facts.nodes[to], { source, port, protocol, device: clusterDevice(facts, to)?.name })
-}
-
 function judge(paths: readonly Path[], facts: Facts): Finding[] {
   const [first] = paths
   if (!first) return []
@@ -101,13 +104,9 @@ function judge(paths: readonly Path[], facts: Facts): Finding[] {
   const failed = paths.filter((path) => !isThrough(path))
   const { port, protocol, what } = first
   const opening = (node: NodeFacts): NodeCommand[] => {
-    const own = failed.filter(({ to }) => to === node.name)
-    if (protocol === 'icmp' || own.length === 0) return []
-    const wanted = { protocol, port, ...(what === "Cilium's tunnel" && { isTunnel: true as const }) }
-    const isClosed =
-      own.some((path) => verdictOn(facts, path) === 'closed') ||
-      otherNodesRefused(facts, node, firewallOf(node), wanted).length > 0
-    return isClosed ? openingToNodes(facts, node, wanted) : []
+    const from = failed.flatMap((path) => (path.to === node.name ? path.from : []))
+    if (protocol === 'icmp' || from.length === 0) return []
+    return openingToNodes(facts, node, { protocol, port, ...(what === "Cilium's tunnel" && { isTunnel: true }) }, from)
   }
   const closing = Map.groupBy(Object.values(facts.nodes).flatMap(opening), ({ node }) => node)
   const { closed = [], untried = [] } = Object.groupBy(
@@ -138,7 +137,10 @@ function otherEvidence({ protocol, port }: Path, found: string, those: readonly 
   if (carries(flannelVxlan)) return ports.fine(`flannel uses ${port}/udp today`)
   if (carries('cilium_vxlan')) return ports.fine(`Cilium uses ${port}/udp already`)
   if (protocol === 'icmp') return null
-  const byRules = those.map((path) => verdictOn(facts, path))
+  const byRules = those.map(({ from, to }) => {
+    const device = clusterDevice(facts, to)?.name
+    return firewallVerdict(facts.nodes[to], { source: addressOf(facts, from), port, protocol, device })
+  })
   return byRules.every((verdict) => verdict === 'open')
     ? ports.unsure(
         `${found}. The nodes' own firewalls allow this port`,
@@ -174,22 +176,12 @@ export function tunnelOpenInWireguard(facts: Facts, { cilium }: Inventory): Find
   if (port === undefined) return []
   const device = wireguardLink
   const tunnel = { port, protocol: 'udp', isTunnel: true } as const
-  return Object.values(facts.nodes).flatMap((node) => {
-    const isClosed =
-      facts.kube.nodes.some(
-        ({ name, internalIp: source }) =>
-          name !== node.name && firewallVerdict(node, { ...tunnel, source, device }) === 'closed',
-      ) || otherNodesRefused(facts, node, firewallOf(node), tunnel, device).length > 0
-    if (!isClosed) return []
-    return withCommands(
-      ports
-        .on(node.name)
-        .blocks(
-          `Cilium's tunnel: the node's own firewall closes ${port}/udp on ${device}`,
-          `allow ${port}/udp from the nodes on ${device}`,
-        ),
-      openingToNodes(facts, node, tunnel, device),
-    )
+  return onEachNode(facts, 'netfilter', ports, (_, here, node) => {
+    const others = facts.kube.nodes.flatMap(({ name }) => (name === node.name ? [] : name))
+    const commands = openingToNodes(facts, node, tunnel, others, device)
+    const detail = `Cilium's tunnel: the node's own firewall closes ${port}/udp on ${device}`
+    const fix = `allow ${port}/udp from the nodes on ${device}`
+    return commands.length === 0 ? null : withCommands(here.blocks(detail, fix), commands)
   })
 }
 

@@ -1,27 +1,22 @@
 /** Whether pods still reach the nodes' ports when the rules of kube-router and flannel are gone, or the tunnel is. */
 
 import { ciliumPodRanges } from '../../cluster/cilium/kept-range.ts'
-import { firewallOf } from '../../cluster/firewall/firewall.ts'
+import { type Firewall, filterChains, firewallsOf, type Refusal } from '../../cluster/firewall/firewall.ts'
 import { howToOpen, howToTrust } from '../../cluster/firewall/how-to-open.ts'
 import { ruleName } from '../../cluster/firewall/idle-rules.ts'
-import {
-  type OwnNodeRules,
-  type OwnPort,
-  otherNodeRules,
-  ownNodeRules,
-  ownPorts,
-} from '../../cluster/firewall/own-node.ts'
+import { type OwnPort, ownNodeRules, ownPorts, routedPodsRefused } from '../../cluster/firewall/own-node.ts'
+import { deniesOthers } from '../../cluster/firewall/rules.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { clusterDevice } from '../../cluster/host/cluster-device.ts'
 import { mostListeners } from '../../cluster/host/network.ts'
+import { rulesetNames } from '../../cluster/netfilter/facts.ts'
 import { portsOfValues } from '../../cluster/values/ports.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import { isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, firstFew, orFine, withAccepted, withCommands } from '../../model/steps/finding.ts'
-import { denyingInput } from './netfilter-checks.ts'
+import { about, firstFew, orFine, withCommands } from '../../model/steps/finding.ts'
 
 export const acceptsPods = about('own-rules-accept', "the nodes' own rules accept packets of Cilium's pods")
 
@@ -43,17 +38,21 @@ const portText = ({ port, protocol, owner }: OwnPort): string =>
 
 const portsText = (ports: readonly OwnPort[], most?: number): string => firstFew(unique(ports.map(portText)), most)
 
-const refusingRules = (ports: readonly OwnPort[], rules: OwnNodeRules): string =>
-  firstFew(unique(ports.flatMap(rules.refusals).map(({ rule }) => `"${rule.text.slice(0, 200)}"`)))
+const refusingRules = (refusals: readonly Refusal[]): string =>
+  firstFew(unique(refusals.map(({ rule }) => `"${rule.text.slice(0, 200)}"`)))
 
-interface Settings {
-  accepted: readonly string[]
-  /** Ports of Cilium that its own pods will call. */
-  coming: readonly OwnPort[]
+/** The first rule set of a range's family whose INPUT denies by default. `firewallOpen` judges ufw and firewalld. */
+function denyingInput(firewall: Firewall, range: string): string | undefined {
+  if (firewall.node.firewall?.ufw || firewall.node.firewall?.firewalld) return undefined
+  return rulesetNames
+    .filter((ruleset) => ruleset.startsWith('ip6') === range.includes(':'))
+    .find((ruleset) => filterChains(firewall, ruleset).some((base) => base.hook === 'input' && deniesOthers(base)))
 }
 
-function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNodeRules, { accepted, coming }: Settings) {
+function findingsOn(facts: Facts, firewall: Firewall, range: string, { cilium, accept }: Inventory) {
+  const { node } = firewall
   const here = acceptsPods.on(node.name)
+  const rules = ownNodeRules(facts, node, firewall, { range, ranges: ciliumPodRanges(facts, cilium.move) })
   const isRefused = (port: OwnPort) => rules.refusals(port).length > 0
   const isLost = (port: OwnPort) => isRefused(port) && rules.isOpenToday(port)
   const { tcpListeners } = node.network
@@ -68,25 +67,25 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNode
         : howToOpen(node, [range], ports, rules.refusals),
     )
   const loss = (what: string, ports: readonly OwnPort[]) =>
-    `pods on ${node.name} would lose access to ${what}. Only a rule of kube-router, or one for flannel's pods, lets them in today. These rules of yours will refuse them: ${refusingRules(ports, rules)}`
+    `pods on ${node.name} would lose access to ${what}. Only a rule of kube-router, or one for flannel's pods, lets them in today. These rules of yours will refuse them: ${refusingRules(ports.flatMap(rules.refusals))}`
   const harm = (ports: readonly OwnPort[], fix: string) =>
-    withAccepted(
-      here.harms(
-        ports.map((port) => lossName(port, range)),
-        loss(`${portsText(ports)} of their own node`, ports),
-        fix,
-      ),
-      accepted,
+    here.harms(
+      ports.map((port) => lossName(port, range)),
+      loss(`${portsText(ports)} of their own node`, ports),
+      fix,
     )
 
-  const denying = denyingInput(node, range)
+  const denying = denyingInput(firewall, range)
   const needed = denying === undefined ? [] : portsOfK3s(node).filter(isRefused)
   const isNeeded = (port: OwnPort) => needed.some((one) => lossName(one, range) === lossName(port, range))
   const { given = [], lost = [] } = Object.groupBy(
     ownPorts(facts, node).filter((port) => isLost(port) && !isNeeded(port)),
-    (port) => (isAccepted(lossName(port, range), accepted) ? 'given' : 'lost'),
+    (port) => (isAccepted(lossName(port, range), accept) ? 'given' : 'lost'),
   )
-  const later = coming.filter(isRefused)
+  // Cilium's own pods will call these. Hubble's relay calls the nodes' IPv4 addresses.
+  const later = portsOfValues(cilium, backendOf(facts))
+    .map(({ what, ...port }) => ({ ...port, owner: what }))
+    .filter((port) => port.protocol === 'tcp' && !range.includes(':') && isRefused(port))
   const found: Finding[] = []
   if (needed.length > 0) {
     const ports = [...needed, ...later]
@@ -114,21 +113,9 @@ function findingsOn(facts: Facts, node: NodeFacts, range: string, rules: OwnNode
     : []
 }
 
-export function nodesAcceptPods(facts: Facts, { cilium, accept }: Inventory): Finding[] {
-  const ranges = ciliumPodRanges(facts, cilium.move)
-  const coming = portsOfValues(cilium, backendOf(facts)).flatMap(({ what, ...port }) =>
-    port.protocol === 'tcp' ? { ...port, owner: what } : [],
-  )
-  const found = Object.values(facts.nodes).flatMap((node) => {
-    const firewall = firewallOf(node)
-    return ranges.flatMap((range) =>
-      findingsOn(facts, node, range, ownNodeRules(facts, node, firewall, { range, ranges }), {
-        accepted: accept,
-        // Hubble's relay calls the nodes' IPv4 addresses.
-        coming: range.includes(':') ? [] : coming,
-      }),
-    )
-  })
+export function nodesAcceptPods(facts: Facts, inventory: Inventory): Finding[] {
+  const ranges = ciliumPodRanges(facts, inventory.cilium.move)
+  const found = firewallsOf(facts).flatMap((one) => ranges.flatMap((range) => findingsOn(facts, one, range, inventory)))
   return orFine(found, acceptsPods, 'no rule was found that would newly refuse the pods')
 }
 
@@ -146,19 +133,19 @@ export function nodesAcceptRoutedPods(now: Facts, move: Move, planned: Facts): F
     ({ client, server, port, answered }) =>
       client.kind === 'workload' && server.kind === 'node' && port === sshPort && answered,
   )
-  return Object.values(facts.nodes).flatMap((node) => {
-    const firewall = firewallOf(node)
+  return firewallsOf(facts).flatMap((firewall) => {
+    const { node } = firewall
     const ports = ownPorts(facts, node).filter(({ port }) => port !== sshPort || isSshCalled)
     return ciliumPodRanges(facts, move).flatMap((range) => {
-      const rules = otherNodeRules(facts, node, firewall, range)
-      const lost = ports.filter((port) => rules.refusals(port).length > 0)
+      const refusals = routedPodsRefused(facts, firewall, range)
+      const lost = ports.filter((port) => refusals(port).length > 0)
       if (lost.length === 0) return []
       const harm = acceptsPods.on(node.name).harms(
         lost.map((port) => lossName(port, range)),
-        `pods of other nodes would lose access to ${portsText(lost)} of ${node.name}. Today they arrive with their node's address. With native routing they arrive with their own, which these rules of yours refuse: ${refusingRules(lost, rules)}`,
+        `pods of other nodes would lose access to ${portsText(lost)} of ${node.name}. Today they arrive with their node's address. With native routing they arrive with their own, which these rules of yours refuse: ${refusingRules(lost.flatMap(refusals))}`,
         `allow ${range} at ${portsText(lost, lost.length)}`,
       )
-      return withCommands(harm, howToOpen(node, [range], lost, rules.refusals, clusterDevice(facts, node.name)?.name))
+      return withCommands(harm, howToOpen(node, [range], lost, refusals, clusterDevice(facts, node.name)?.name))
     })
   })
 }

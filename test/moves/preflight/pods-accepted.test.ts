@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
+import { withAccepted } from '../../../src/model/steps/finding.ts'
 import { nodesAcceptPods } from '../../../src/moves/preflight/pods-accepted.ts'
 import { cluster } from '../../cluster/firewall/cluster.ts'
 import { follow } from '../../support/advice.ts'
@@ -32,7 +33,8 @@ function onHostNetwork(facts, protocol: string, port: number) {
   return facts
 }
 
-const told = (facts, accept: string[] = []) => nodesAcceptPods(facts, { ...keepInventory, accept })
+const told = (facts, accept: string[] = []) =>
+  nodesAcceptPods(facts, { ...keepInventory, accept }).map((one) => withAccepted(one, accept))
 const commandsIn = (findings) => findings.flatMap(({ commands }) => commands.map(({ command }) => command))
 const fine = [expect.objectContaining({ level: 'fine' })]
 
