@@ -11,6 +11,10 @@ export function judged(effects, now, run = {}) {
   return judge(rulesFor(rules, situation), now, situation)
 }
 
+/** What one rule finds in a pre-flight. */
+export const foundBy = (rule, facts, inventory = someInventory) =>
+  judge([rule], facts, atStart({ inventory, facts }, rule.about))
+
 /** The rules of one step of pre-flight. */
 export function judgedIn(step, effects, now, run = {}) {
   const situation = { ...atStart({ inventory: someInventory, facts: now }, effects), ...run }

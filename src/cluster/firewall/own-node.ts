@@ -2,6 +2,7 @@
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { flannelBridge } from '../flannel/names.ts'
+import { linkWith } from '../host/cluster-device.ts'
 import { nodePortsOf } from '../k3s/service-flags.ts'
 import { workloadTitle } from '../pods/workload.ts'
 import { ciliumDatapath, type Datapath, flannelDatapath, type Listener, type Port } from './datapath.ts'
@@ -21,7 +22,8 @@ export interface OwnPort {
 }
 
 /** The ports that the node itself serves. */
-export function ownPorts(facts: Facts, { name, network }: NodeFacts): OwnPort[] {
+export function ownPorts(facts: Facts, own: NodeFacts): OwnPort[] {
+  const { name, network } = own
   const declared = facts.kube.pods
     .filter(({ node, hostNetwork, phase }) => node === name && hostNetwork && phase === 'Running')
     .flatMap((pod) =>
@@ -44,12 +46,10 @@ export function ownPorts(facts: Facts, { name, network }: NodeFacts): OwnPort[] 
   const ofUdp = (network.udpListeners ?? []).filter(
     ({ port }) => !network.links.some(({ vxlanPort }) => vxlanPort === port),
   )
-  const isOwn = (address: string) =>
-    network.links.some(({ addresses }) => addresses.some((one) => one.startsWith(`${address}/`)))
   const called = (facts.flows?.flows ?? []).flatMap(({ client, server, host, protocol, port, answered }) => {
     // The recording takes a node's further address for one of a network.
     const address = server.kind === 'node' ? server.address : host
-    if (client.kind !== 'workload' || address === undefined || !isOwn(address)) return []
+    if (client.kind !== 'workload' || address === undefined || !linkWith(own, address)) return []
     if (port === null) return answered && protocol === 'icmp' ? { protocol, port: 0, address } : []
     return answered || (protocol === 'udp' && network.udpPorts.includes(port)) ? { protocol, port, address } : []
   })

@@ -2,6 +2,7 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import { linkWith } from '../host/cluster-device.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 
 export interface ServedPort {
@@ -48,11 +49,7 @@ export function servedPorts({ kube }: Facts): ServedPort[] {
 
 const isOfNode = ({ nodes, kube }: Facts, address: string): boolean =>
   kube.nodes.some(({ internalIp }) => internalIp === address) ||
-  Object.values(nodes).some(
-    (node) =>
-      node.address === address ||
-      node.network.links.some(({ addresses }) => addresses.some((one) => one.startsWith(`${address}/`))),
-  )
+  Object.values(nodes).some((node) => node.address === address || linkWith(node, address))
 
 /** Those that clients can call at one address of a node. Where ServiceLB has a host port too, its Service comes first. */
 export function servedAt(facts: Facts, all: readonly ServedPort[], node: string, own: string): ServedPort[] {

@@ -1,10 +1,10 @@
-import type { Facts } from '../../model/facts/facts.ts'
+import { type Facts, type NodeFacts } from '../../model/facts/facts.ts'
 
-export interface Device {
-  name: string
-  mtu: number
-  address: string
-}
+export type Device = NonNullable<NodeFacts['host']['uplink']>
+
+/** The interface of a node that has this address. */
+export const linkWith = (node: NodeFacts | undefined, address: string | undefined) =>
+  node?.network.links.find(({ addresses }) => addresses.some((one) => one.split('/')[0] === address))
 
 /**
  * The network interface through which the cluster's nodes reach each other: that with the address that Kubernetes has for the
@@ -12,8 +12,7 @@ export interface Device {
  */
 export function clusterDevice({ nodes, kube }: Pick<Facts, 'nodes' | 'kube'>, node: string): Device | null {
   const address = kube.nodes.find(({ name }) => name === node)?.internalIp
-  const found = nodes[node]
-  const link = found?.network.links.find(({ addresses }) => addresses.some((one) => one.split('/')[0] === address))
+  const link = linkWith(nodes[node], address)
   if (address && link && !/^(flannel|cni|cilium)/.test(link.name)) return { name: link.name, mtu: link.mtu, address }
-  return found?.host.uplink ?? null
+  return nodes[node]?.host.uplink ?? null
 }

@@ -1,7 +1,7 @@
 /** How full a node's disk may get before its kubelet evicts pods, and whether the node is near that. Pure. */
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
-import { about, orFine } from '../../model/steps/finding.ts'
+import { about, onEachNode, orFine } from '../../model/steps/finding.ts'
 import type { Disk, Eviction } from './host.ts'
 
 const roomLeftCheck = about('room-left', 'no disk and no /run is filling up')
@@ -45,10 +45,7 @@ const leastFreeShareOfRun = 0.2
 
 /** It only warns: the move may not be the cause, and nothing has failed yet. */
 export function roomLeft(facts: Facts): Finding[] {
-  const nodes = Object.values(facts.nodes)
-  const found = nodes.flatMap((node) => {
-    const { name, host } = node
-    const here = roomLeftCheck.on(name)
+  const found = onEachNode(facts, 'host', roomLeftCheck, (host, here, node) => {
     const ofDisks = host.disks.flatMap((disk) => {
       const limitBytes = evictionBytes(facts, node, disk)
       if (disk.freeBytes >= limitBytes + marginBytes) return []
@@ -66,7 +63,7 @@ export function roomLeft(facts: Facts): Finding[] {
       ),
     )
   })
-  const isRunRead = nodes.every(({ host }) => host.run !== undefined)
+  const isRunRead = Object.values(facts.nodes).every(({ host }) => host.run !== undefined)
   return orFine(
     found,
     roomLeftCheck,

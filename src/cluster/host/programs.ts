@@ -1,7 +1,7 @@
 import { readableCommand } from '../../base/quote.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about } from '../../model/steps/finding.ts'
+import { about, onEachNode } from '../../model/steps/finding.ts'
 
 /*
  * Rules are read with the host's iptables, unless that is older than 1.8.8 and hides matches (kubernetes#112477), and
@@ -45,18 +45,15 @@ export const programsInstalled: Rule = {
   step: 'hosts-fit',
   reads: ['host', 'netfilter'],
   onlyAtStart: true,
-  find: ({ nodes }, _run, check) =>
-    Object.values(nodes).map((node) => {
-      const { rulesets, ipsets } = node.netfilter
+  find: (now, _run, check) =>
+    onEachNode(now, 'netfilter', check, ({ rulesets, ipsets }, here, node) => {
       const setsUnread = ipsets === '' && Object.values(rulesets).some((text) => text?.includes('--match-set'))
       const needed = Object.entries({ ...always, ...(setsUnread && { ipset: 'ipset' }) })
       const missing = needed.filter(([program]) => node.host.commands[program] === false)
       const names = (programs: typeof needed) => programs.map(([program]) => program).join(', ')
-      if (missing.length === 0) return check.on(node.name).fine(names(needed))
+      if (missing.length === 0) return here.fine(names(needed))
       const packages = missing.map(([, name]) => name)
-      return check
-        .on(node.name)
-        .blocks(`neither the node nor its K3s has ${names(missing)}`, installAdvice(node, packages))
+      return here.blocks(`neither the node nor its K3s has ${names(missing)}`, installAdvice(node, packages))
     }),
   reason: "`migrate` uses the host's programs, or else those that K3s brings.",
   remedy: 'Install the package that the finding names.',

@@ -6,6 +6,8 @@ import { apiAddress, type Inventory, isLoopback } from '../../inventory/schema.t
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, onEachNode, orFine, readAgain } from '../../model/steps/finding.ts'
+import { nodesOfRole } from '../../model/steps/step.ts'
+import { serversOf } from './flag-checks.ts'
 import { isStopped } from './unit.ts'
 import { virtualAddressShared, virtualKept } from './virtual-address.ts'
 
@@ -17,29 +19,24 @@ export function localApi(facts: Facts, inventory: Inventory): Finding[] {
   const fix =
     'in the inventory, under cilium.values, set k8sServiceHost and k8sServicePort to an address that works on every node'
   if (isLoopback(host) && port === 6444)
-    return Object.values(facts.nodes).map(({ name, unit, k3s }) => {
-      if (k3s.localApi) return check.on(name).fine(at)
-      if (isStopped(unit))
-        return check.on(name).unsure(`not tested: K3s is stopped on ${name}`, 'start K3s, then plan again')
+    return onEachNode(facts, 'k3s', check, (k3s, here, { name, unit }) => {
+      if (k3s.localApi) return here.fine(at)
+      if (isStopped(unit)) return here.unsure(`not tested: K3s is stopped on ${name}`, 'start K3s, then plan again')
       const moved = (['https-listen-port', 'lb-server-port'] as const)
         .filter((key) => k3s.flags[key] !== undefined && k3s.flags[key].from !== 'default')
         .map((key) => `${key} is ${k3s.flags[key]?.value}`)
       const why = moved.length > 0 ? ` (${moved.join(', ')})` : ''
-      return check.on(name).blocks(`on ${name} the API does not answer at ${at}${why}, and Cilium needs the API`, fix)
+      return here.blocks(`on ${name} the API does not answer at ${at}${why}, and Cilium needs the API`, fix)
     })
   if (host === 'auto')
     return [check.blocks('"k8sServiceHost: auto" needs a ConfigMap of kubeadm, which K3s does not have', fix)]
   if (isLoopback(host)) {
-    const agents = Object.values(facts.nodes).filter((node) => node.unit.role === 'agent')
-    const servers = Object.values(facts.nodes).filter((node) => node.unit.role === 'server')
-    if (servers.some(({ k3s }) => Number(k3s.flags['https-listen-port']?.value ?? 6443) !== port))
+    const agents = nodesOfRole(facts, 'agent')
+    if (serversOf(facts).some(({ k3s }) => Number(k3s.flags['https-listen-port']?.value ?? 6443) !== port))
       return [
         check.unknown("on a loopback address, migrate can check only port 6444 and the servers' own API port", fix),
       ]
-    if (agents.length > 0)
-      return [
-        check.blocks(`on K3s agents, nothing answers at ${at} (${firstFew(agents.map((node) => node.name))})`, fix),
-      ]
+    if (agents.length > 0) return [check.blocks(`on K3s agents, nothing answers at ${at} (${firstFew(agents)})`, fix)]
     // With bind-address, K3s listens on loopback too.
     return [check.notes(`${at} answers only on servers. On a K3s agent that joins, Cilium would not start`, fix)]
   }

@@ -5,7 +5,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { changeNodes, isRepair } from '../../model/rules/effects.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, orFine } from '../../model/steps/finding.ts'
+import { about, onEachNode, orFine } from '../../model/steps/finding.ts'
 import { awaitsRestart, onServers, serversOf } from './flag-checks.ts'
 
 /*
@@ -72,16 +72,13 @@ const defaultDataDir = '/var/lib/rancher/k3s'
 
 const dataDir = about('k3s-data-dir', 'K3s keeps its data in /var/lib/rancher/k3s')
 
-const otherDataDirs = ({ nodes }: Facts): Finding[] =>
-  Object.values(nodes).flatMap(({ name, k3s }) => {
-    const dir = k3s.flags['data-dir']
-    if (dir === undefined || normalize(`${dir.value}/`) === `${defaultDataDir}/`) return []
-    return dataDir
-      .on(name)
-      .blocks(
-        `data-dir is ${dir.value} (${dir.from}), which is not supported`,
-        `stay with flannel. Or stop K3s on ${name}, move the folder to ${defaultDataDir}, leave a symlink in its place for the volumes that name it, remove the setting, and reboot`,
-      )
+const otherDataDirs = (facts: Facts): Finding[] =>
+  onEachNode(facts, 'k3s', dataDir, ({ flags: { 'data-dir': dir } }, here, { name }) => {
+    if (dir === undefined || normalize(`${dir.value}/`) === `${defaultDataDir}/`) return null
+    return here.blocks(
+      `data-dir is ${dir.value} (${dir.from}), which is not supported`,
+      `stay with flannel. Or stop K3s on ${name}, move the folder to ${defaultDataDir}, leave a symlink in its place for the volumes that name it, remove the setting, and reboot`,
+    )
   })
 
 const onPath = about('k3s-on-path', 'k3s is on the PATH')
@@ -138,8 +135,7 @@ export function kubeProxyMode(facts: Facts, takesNftables = false): Finding[] {
           ),
         ]
   }
-  return Object.values(facts.nodes).map(({ name, k3s, network }) => {
-    const here = proxyMode.on(name)
+  return onEachNode(facts, 'k3s', proxyMode, (k3s, here, { name, network }) => {
     const flag = k3s.flags['kube-proxy-arg']
     const file = /(?:^|,)(?:--)?config=([^,]+)/.exec(flag?.value ?? '')?.[1]
     if (file !== undefined)
@@ -185,29 +181,22 @@ export const kubeProxyUsesIptables: Rule = {
   ],
 }
 
-const reachesPods = about('api-reaches-pods', 'the API server can reach pods of Cilium')
-
-export function egressSelector(facts: Facts): Finding[] {
-  const mode = serversOf(facts)[0]?.k3s.flags['egress-selector-mode']
-  if (mode === undefined)
-    return [reachesPods.unknown('no server has an egress-selector-mode', 'check the flags of the servers')]
-  return ['pod', 'cluster'].includes(mode.value)
-    ? [
-        reachesPods.blocks(
-          `egress-selector-mode is ${mode.value} (${mode.from}): the API server would not reach webhooks and aggregated APIs`,
-          `set egress-selector-mode to agent, the default, ${onServers(facts)} and restart K3s`,
-        ),
-      ]
-    : [reachesPods.fine(`egress-selector-mode is ${mode.value}`)]
-}
-
 export const apiReachesPods: Rule = {
-  checks: [reachesPods],
+  checks: [about('api-reaches-pods', 'the API server can reach pods of Cilium')],
   about: ['switches-pods'],
   step: 'k3s-as-expected',
   reads: ['unit', 'k3s'],
   onlyAtStart: true,
-  find: egressSelector,
+  find(now, _run, here) {
+    const mode = serversOf(now)[0]?.k3s.flags['egress-selector-mode']
+    if (mode === undefined)
+      return here.unknown('no server has an egress-selector-mode', 'check the flags of the servers')
+    if (!['pod', 'cluster'].includes(mode.value)) return here.fine(`egress-selector-mode is ${mode.value}`)
+    return here.blocks(
+      `egress-selector-mode is ${mode.value} (${mode.from}): the API server would not reach webhooks and aggregated APIs`,
+      `set egress-selector-mode to agent, the default, ${onServers(now)} and restart K3s`,
+    )
+  },
   reason:
     "With `egress-selector-mode: pod`, K3s finds a pod's node by the node's range. With `cluster`, it reaches only `cluster-cidr`.",
   remedy: 'Set the flag to `agent`, its default, and restart K3s.',

@@ -2,7 +2,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { changeNodes, isRepair } from '../../model/rules/effects.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, orFine } from '../../model/steps/finding.ts'
+import { about, onEachNode, orFine } from '../../model/steps/finding.ts'
 import { datastoreHealthy, datastoreProblem, etcdHealthy, hasLease } from '../datastore/health.ts'
 import { apiAskedMs } from '../host/pace.ts'
 import { isStopped } from './unit.ts'
@@ -91,15 +91,10 @@ const runs = about('k3s-runs', 'K3s runs on every node')
 
 /** A run that was abandoned half-way may have left K3s stopped on some nodes. */
 export function k3sRunning(facts: Facts): Finding[] {
-  const stopped = Object.values(facts.nodes).filter(({ unit }) => isStopped(unit))
-  const findings = stopped.map(({ name, unit }) =>
-    runs
-      .on(name)
-      .blocks(
-        `${unit.name} on ${name} is ${unit.activeState}`,
-        `start K3s on ${name}: systemctl start --no-block ${unit.name}`,
-      ),
-  )
+  const findings = onEachNode(facts, 'unit', runs, (unit, here, { name }) => {
+    const fix = `start K3s on ${name}: systemctl start --no-block ${unit.name}`
+    return isStopped(unit) ? here.blocks(`${unit.name} on ${name} is ${unit.activeState}`, fix) : null
+  })
   return orFine(findings, runs, 'yes')
 }
 

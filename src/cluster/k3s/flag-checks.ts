@@ -4,7 +4,7 @@ import { unlessThrown } from '../../base/errors.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, orFine } from '../../model/steps/finding.ts'
+import { about, onEachNode, orFine } from '../../model/steps/finding.ts'
 import { effectiveFlags, type Flags, isFromVariable, isTruth } from './effective-flags.ts'
 import { asArguments, defaultConfig } from './flag-edits.ts'
 import { k3sFlags } from './flags.ts'
@@ -117,23 +117,21 @@ const harmfulAtRestart = (key: string, value: string | undefined, runningBackend
 export const atStart = ({ kube }: Facts, node: string): Started | null =>
   startedWith(kube.nodes.find(({ name }) => name === node)?.annotations)
 
-const flagsAtStart = (facts: Facts, node: string) => atStart(facts, node)?.flags ?? null
-
 /** Whether a server's files have this value, and its K3s is known to run with another. */
 export const awaitsRestart = (facts: Facts, key: string, value: string): boolean =>
   serversOf(facts).some(({ name, k3s }) => {
-    const started = flagsAtStart(facts, name)
-    return started !== null && k3s.flags[key]?.value === value && started[key]?.value !== value
+    const started = atStart(facts, name)?.flags
+    return started !== undefined && k3s.flags[key]?.value === value && started[key]?.value !== value
   })
 
-const applied = about('k3s-flags-applied', 'K3s runs with the flags in its files')
+export const applied = about('k3s-flags-applied', 'K3s runs with the flags in its files')
 
 export function flagsInForce(facts: Facts): Finding[] {
   return serversOf(facts).flatMap(({ name, k3s: { flags } }) => {
     const here = applied.on(name)
-    const started = flagsAtStart(facts, name)
-    // If the run restarts K3s, `startsKnown` blocks.
-    if (started === null)
+    const started = atStart(facts, name)?.flags
+    // If the run restarts K3s, `startKnown` blocks.
+    if (started === undefined)
       return here.unsure(
         `the flags that K3s runs with are not known: the Node object ${name} has no annotation k3s.io/node-args`,
         `if somebody edited the files since K3s started, restart K3s on ${name}`,
@@ -176,13 +174,13 @@ export const agentsStartAgain: Rule = {
   step: 'k3s-as-expected',
   reads: ['unit', 'k3s'],
   when: ({ undone }) => undone.length === 0,
-  find: ({ nodes }, _run, check) =>
-    Object.values(nodes).flatMap(({ name, unit, k3s }) =>
+  find: (now, _run, check) =>
+    onEachNode(now, 'k3s', check, (k3s, here, { name, unit }) =>
       serverOnly.flatMap((key) => {
         const flag = k3s.flags[key]
         if (unit.role !== 'agent' || !flag || !k3s.files[flag.from]) return []
         const detail = `${key} is set in ${flag.from} on the agent ${name}: K3s will not start again with it (k3s#3142)`
-        return check.on(name).blocks(detail, `remove ${key} from that file`)
+        return here.blocks(detail, `remove ${key} from that file`)
       }),
     ),
   reason:
@@ -201,13 +199,12 @@ export const allKnown = about('k3s-flags-known', "all of K3s' flags are known to
 
 /** @param accepted names that the inventory calls harmless */
 export function flagsSupported(facts: Facts, accepted: readonly string[]): Finding[] {
-  const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
+  const found = onEachNode(facts, 'k3s', allKnown, (k3s, here) => {
     const open = (k3s.otherFlags ?? []).filter((flag) => !accepted.includes(flag.name))
     // Flags with one reason are one cause: a server with a separate role has three.
     return [...Map.groupBy(open, (flag) => unsupported[flag.name]?.why ?? flag.name).values()].map((flags) => {
       const known = unsupported[flags[0]?.name ?? '']
       const which = flags.map((flag) => `${flag.name} (${flag.from})`).join(' with ')
-      const here = allKnown.on(name)
       if (known === undefined)
         return here.unknown(
           `${which} is a flag that migrate does not know, so its effect on the network is unknown`,

@@ -2,7 +2,7 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
+import { about, firstFew, namesOf, onEachNode, orFine, readAgain } from '../../model/steps/finding.ts'
 import { serversOf } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
 import { addressSame, startFails } from './node-address.ts'
@@ -31,8 +31,7 @@ function sameProgram(facts: Facts): Finding[] {
 const containersGoOn = about('k3s-stop-keeps-containers', 'containers keep running when K3s stops')
 
 function containersSurviveStop(facts: Facts): Finding[] {
-  return Object.values(facts.nodes).map(({ name, unit }) => {
-    const here = containersGoOn.on(name)
+  return onEachNode(facts, 'unit', containersGoOn, (unit, here, { name }) => {
     const { killMode, killers = [] } = unit
     if (killMode === undefined)
       return here.unsure(`the saved facts of ${name} lack KillMode of ${unit.name}`, readAgain)
@@ -166,7 +165,7 @@ export const k3sStartsAgain: Rule = {
   find: (now, { isIncident }) => [
     ...sameTokens(now),
     ...(isIncident ? [] : tokensKnown(now)),
-    ...Object.values(now.nodes).flatMap((node) => startFails(now, node) ?? []),
+    ...onEachNode(now, 'k3s', addressSame, (_, here, node) => startFails(now, node, here)),
   ],
   reason:
     'A server refuses to start with another `token` or `agent-token` than the one in force. `migrate` compares them on the server. Without `node-ip`, K3s also refuses an interface in `flannel-iface` that has several addresses.',

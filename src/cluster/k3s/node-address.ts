@@ -4,7 +4,7 @@ import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, firstFew } from '../../model/steps/finding.ts'
+import { type About, about, firstFew, onEachNode } from '../../model/steps/finding.ts'
 import { atStart } from './flag-checks.ts'
 import { defaultConfig } from './flag-edits.ts'
 import { isActive } from './unit.ts'
@@ -54,30 +54,25 @@ function howToKeep(facts: Facts, node: NodeFacts): string {
 }
 
 /** "multiple global unicast addresses defined": GetIPFromInterface in K3s' pkg/util/net.go. */
-export function startFails(facts: Facts, node: NodeFacts): Finding | null {
+export function startFails(facts: Facts, node: NodeFacts, here: About): Finding | null {
   const device = node.k3s.flags['flannel-iface']?.value
   const addresses = globalOf(node, device)
   if (node.k3s.flags['node-ip'] || addresses.length < 2) return null
-  return addressSame
-    .on(node.name)
-    .harms(
-      [`k3s-start-fails:${node.name}`],
-      `K3s would not start again on ${node.name}, because node-ip is not set, and ${device}, which flannel-iface names, has several addresses: ${firstFew(addresses)}`,
-      howToKeep(facts, node),
-    )
+  return here.harms(
+    [`k3s-start-fails:${node.name}`],
+    `K3s would not start again on ${node.name}, because node-ip is not set, and ${device}, which flannel-iface names, has several addresses: ${firstFew(addresses)}`,
+    howToKeep(facts, node),
+  )
 }
 
-function addressChanges(facts: Facts, node: NodeFacts): Finding | null {
+function addressChanges(facts: Facts, node: NodeFacts, here: About): Finding | null {
   const [known, next] = [objectOf(facts, node)?.internalIp, chosenAtStart(node)]
-  if (node.k3s.flags['node-ip'] || !known || !next || next.address === known || isSetByOthers(facts, node)) return null
-  if (hasCiliumAddress(facts, node)) return null
-  return addressSame
-    .on(node.name)
-    .harms(
-      [`node-address-changes:${node.name}`],
-      `node-ip is not set on ${node.name}, so a restart of K3s would change the node's address from ${known} to ${next.address}. That is the first address of ${next.of}`,
-      howToKeep(facts, node),
-    )
+  if (!known || !next || next.address === known || isSetByOthers(facts, node)) return null
+  return here.harms(
+    [`node-address-changes:${node.name}`],
+    `node-ip is not set on ${node.name}, so a restart of K3s would change the node's address from ${known} to ${next.address}. That is the first address of ${next.of}`,
+    howToKeep(facts, node),
+  )
 }
 
 export const addressKept: Rule = {
@@ -86,13 +81,17 @@ export const addressKept: Rule = {
   about: ['restarts-k3s', 'restores-flags'],
   step: 'restart-harmless',
   reads: ['unit', 'k3s', 'network', 'kube'],
-  find: (now, { effects, made }) => [
-    // A K3s that is down has nothing to lose by a restart.
-    ...Object.values(now.nodes).flatMap(
-      (node) => (isActive(node.unit) && !startFails(now, node) && addressChanges(now, node)) || [],
-    ),
-    ...(made.length === 0 && effects.has('switches-pods') ? ciliumAddressesTaken(now) : []),
-  ],
+  find: (now, { effects, made }) =>
+    onEachNode(now, 'k3s', addressSame, ({ flags }, here, node) => {
+      if (flags['node-ip'] || startFails(now, node, here)) return null
+      // A K3s that is down has nothing to lose by a restart.
+      if (!hasCiliumAddress(now, node)) return isActive(node.unit) ? addressChanges(now, node, here) : null
+      if (made.length > 0 || !effects.has('switches-pods')) return null
+      return here.warns(
+        "node-ip is not set, and K3s has taken an address of the pods' network for the node. That can happen again when K3s restarts",
+        howToKeep(now, node),
+      )
+    }),
   reason:
     'Without `node-ip`, K3s takes the address of `flannel-iface` at each start, or else the first one of the interface with the default route.',
   remedy: "Set `node-ip` to the Node's present address.",
@@ -105,16 +104,3 @@ export const addressKept: Rule = {
     },
   ],
 }
-
-/** A K3s that starts beside Cilium may take the address of cilium_host for its own. */
-export const ciliumAddressesTaken = (facts: Facts): Finding[] =>
-  Object.values(facts.nodes)
-    .filter((node) => !node.k3s.flags['node-ip'] && hasCiliumAddress(facts, node) && !startFails(facts, node))
-    .map((node) =>
-      addressSame
-        .on(node.name)
-        .warns(
-          "node-ip is not set, and K3s has taken an address of the pods' network for the node. That can happen again when K3s restarts",
-          howToKeep(facts, node),
-        ),
-    )

@@ -5,11 +5,11 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { hasMarks, isMark } from '../../model/facts/secrets.ts'
 import type { Rule, Situation } from '../../model/rules/rule.ts'
-import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { type About, firstFew, namesOf, onEachNode } from '../../model/steps/finding.ts'
 import { datastoreOf } from '../datastore/kind.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import type { Flags } from './effective-flags.ts'
-import { atStart, type Started, serverOnly, startedWith } from './flag-checks.ts'
+import { applied, atStart, type Started, serverOnly, startedWith } from './flag-checks.ts'
 import { argumentIn, isOwnDropIn } from './flag-edits.ts'
 import { isConfig } from './flags.ts'
 import { flagsSetBy } from './flags-set.ts'
@@ -31,8 +31,11 @@ const addOnsRemoved = ({ k3s: { disabled = [] } }: NodeFacts, started: Flags): P
     }))
 
 /** The other add-ons have manifests, which restart-checks.ts looks at. */
-function serviceLbStarts({ k3s }: NodeFacts, started: Flags): Pending[] {
+function serviceLbStarts({ name, k3s }: NodeFacts, started: Flags, { facts, made }: Situation): Pending[] {
   if (started.flags['disable+'] === undefined || k3s.flags['disable+'] !== undefined) return []
+  // Unless the owner's own file had disabled ServiceLB, the run or its rollback brings it back on purpose.
+  const from = facts.nodes[name]?.k3s.flags['disable+']?.from
+  if (made.length > 0 && (from === undefined || isOwnDropIn(from))) return []
   const detail =
     "K3s runs with servicelb disabled, but its files no longer say so. After a restart, ServiceLB would open the LoadBalancers' ports on the nodes"
   return [{ name: 'flag-applied:disable', detail }]
@@ -182,8 +185,6 @@ function datastoreChanges({ k3s, etcd }: NodeFacts, started: Started): Pending[]
   return [{ name: 'flag-applied:datastore-endpoint', detail }]
 }
 
-const check = about('k3s-flags-applied', 'K3s runs with the flags in its files')
-
 /** A run or its rollback may have been interrupted between its edit of the unit and the reload. */
 function isOwnEdit({ name, k3s: { files, flags } }: NodeFacts, path: string, { facts, made }: Situation): boolean {
   const text = files[path]?.text ?? ''
@@ -195,57 +196,41 @@ function isOwnEdit({ name, k3s: { files, flags } }: NodeFacts, path: string, { f
 }
 
 /** The flags are read from what systemd has loaded, and a run makes systemd reload. */
-const unitsLoaded = ({ nodes }: Facts, run: Situation): Finding[] =>
-  Object.values(nodes).flatMap((node) => {
-    const paths = node.k3s.unloadedFiles?.filter((path) => !isOwnEdit(node, path, run)) ?? []
-    if (paths.length === 0) return []
-    const detail = `systemd on ${node.name} has not loaded an edit of ${firstFew(paths)}, so it is not known with which flags K3s would restart`
-    return check.on(node.name).harms(namesOf('file-applied', paths), detail, `on ${node.name}: systemctl daemon-reload`)
-  })
+function unitLoaded(node: NodeFacts, run: Situation, here: About): Finding[] {
+  const paths = node.k3s.unloadedFiles?.filter((path) => !isOwnEdit(node, path, run)) ?? []
+  if (paths.length === 0) return []
+  const detail = `systemd on ${node.name} has not loaded an edit of ${firstFew(paths)}, so it is not known with which flags K3s would restart`
+  return [here.harms(namesOf('file-applied', paths), detail, `on ${node.name}: systemctl daemon-reload`)]
+}
 
-/** Without the annotation, `nothingPending` finds no edit of a flag. K3s writes it only if its node-config-hash differs. */
-const startsKnown = (facts: Facts): Finding[] =>
-  Object.values(facts.nodes)
-    .filter(
-      ({ name, unit }) =>
-        isActive(unit) && facts.kube.nodes.some((node) => node.name === name) && !atStart(facts, name),
-    )
-    .map(({ name }) =>
-      check
-        .on(name)
-        .harms(
-          [`flags-unknown:${name}`],
-          `it is not known whether a restart of K3s on ${name} applies an edit of its flags, because that Node has no annotation k3s.io/node-args`,
-          `check that K3s' files say what you want. Then run kubectl annotate node ${name} k3s.io/node-config-hash-, and restart K3s there yourself`,
-        ),
-    )
+/** Without the annotation, `editsPending` finds no edit of a flag. K3s writes it only if its node-config-hash differs. */
+function startKnown(facts: Facts, { name, unit }: NodeFacts, here: About): Finding | null {
+  if (!isActive(unit) || !facts.kube.nodes.some((node) => node.name === name) || atStart(facts, name)) return null
+  return here.harms(
+    [`flags-unknown:${name}`],
+    `it is not known whether a restart of K3s on ${name} applies an edit of its flags, because that Node has no annotation k3s.io/node-args`,
+    `check that K3s' files say what you want. Then run kubectl annotate node ${name} k3s.io/node-config-hash-, and restart K3s there yourself`,
+  )
+}
 
-const nothingPending = (facts: Facts, more: readonly string[]): Finding[] =>
-  Object.values(facts.nodes).flatMap((node) => {
-    const here = check.on(node.name)
-    const started = atStart(facts, node.name)
-    const ofFlags = started && [
-      ...addOnsRemoved(node, started),
-      ...serviceLbStarts(node, started),
-      ...flagsChanged(node, started, facts, more),
-      ...argumentsChanged(node, started),
-      ...datastoreChanges(node, started),
-    ]
-    const restart = `first restart K3s on ${node.name} yourself`
-    const harm = (fix: string) => (one: Pending) => here.harms([one.name], one.detail, fix)
-    return [
-      ...(ofFlags ?? []).map(harm(`undo the edit. If you want it, ${restart}`)),
-      ...labelsChanged(node, facts).map(
-        harm("make node-label and the Node's label agree, by an edit of K3s' files or with kubectl label node"),
-      ),
-      ...filesChanged(node).map(harm(`make sure that the file says what you want, and ${restart}`)),
-    ]
-  })
-
-/** Unless the owner's own file had disabled ServiceLB, the run or its rollback brings it back on purpose. */
-function isMeant({ accept, target = '' }: Finding, { facts, made }: Situation): boolean {
-  const from = facts.nodes[target]?.k3s.flags['disable+']?.from
-  return made.length > 0 && accept?.[0] === 'flag-applied:disable' && (from === undefined || isOwnDropIn(from))
+function editsPending(facts: Facts, node: NodeFacts, run: Situation, here: About): Finding[] {
+  const started = atStart(facts, node.name)
+  const ofFlags = started && [
+    ...addOnsRemoved(node, started),
+    ...serviceLbStarts(node, started, run),
+    ...flagsChanged(node, started, facts, steadyIn(run)),
+    ...argumentsChanged(node, started),
+    ...datastoreChanges(node, started),
+  ]
+  const restart = `first restart K3s on ${node.name} yourself`
+  const harm = (fix: string) => (one: Pending) => here.harms([one.name], one.detail, fix)
+  return [
+    ...(ofFlags ?? []).map(harm(`undo the edit. If you want it, ${restart}`)),
+    ...labelsChanged(node, facts).map(
+      harm("make node-label and the Node's label agree, by an edit of K3s' files or with kubectl label node"),
+    ),
+    ...filesChanged(node).map(harm(`make sure that the file says what you want, and ${restart}`)),
+  ]
 }
 
 /** The network's flags that are not the run's own business. A rollback has a rule for those that it restores. */
@@ -257,7 +242,7 @@ function steadyIn({ made, undone }: Situation): string[] {
 }
 
 export const noEditPending: Rule = {
-  checks: [check],
+  checks: [applied],
   accepts: {
     'flag-applied:FLAG': 'a restart of K3s applies your edit of this flag',
     'flag-applied:FLAG/KEY': 'it applies your edit of this entry of a flag such as `kubelet-arg` or `node-label`',
@@ -269,9 +254,9 @@ export const noEditPending: Rule = {
   step: 'restart-harmless',
   reads: ['unit', 'k3s', 'host', 'network', 'etcd', 'kube'],
   find: (now, run) => [
-    ...(run.isIncident ? [] : startsKnown(now)),
-    ...unitsLoaded(now, run),
-    ...nothingPending(now, steadyIn(run)).filter((one) => !isMeant(one, run)),
+    ...(run.isIncident ? [] : onEachNode(now, 'k3s', applied, (_, here, node) => startKnown(now, node, here))),
+    ...onEachNode(now, 'k3s', applied, (_, here, node) => unitLoaded(node, run, here)),
+    ...onEachNode(now, 'k3s', applied, (_, here, node) => editsPending(now, node, run, here)),
   ],
   reason:
     "A restart applies every edit since K3s' last start: of its flags and variables, its unit, `registries.yaml`, containerd's templates and the kubelet's configuration. A file counts by its modification time. Of an entry of a flag, only the key is shown, because the value may be a secret. An edit of the unit needs `systemctl daemon-reload` first. [Some edits are not found](limits.md#edits-that-no-rule-finds).",

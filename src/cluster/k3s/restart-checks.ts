@@ -4,7 +4,7 @@ import { basename } from 'node:path'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
+import { about, firstFew, harmTo, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import { serversOf } from './flag-checks.ts'
 import { addonOf, mostManifests, packaged, skipOf } from './manifests.ts'
 import {
@@ -30,10 +30,7 @@ function copiesDiffer(pairs: readonly (readonly [OnServer, OnServer])[]): Findin
   const differing = pairs.map(([first, other]) => `${first.path} (${first.server} against ${other.server})`)
   return [
     manifestsKept.harms(
-      namesOf(
-        'manifest-applied',
-        pairs.map(([{ path }]) => path),
-      ),
+      pairs.map(([{ path }]) => `manifest-applied:${path}`),
       `the servers have different copies of these manifests: ${firstFew(differing)}. Each server applies its own copy when K3s restarts, and the last one wins`,
       `copy the right file to the other servers, in ${folder}. If K3s itself writes that file, give all servers the same release and flags`,
     ),
@@ -118,15 +115,13 @@ function nothingOverwritten(facts: Facts, willHold: boolean): Finding[] {
   const found = [
     ...ofEdits,
     ...copiesDiffer(differing.filter(([one, other]) => !edits.has(one.path) && !edits.has(other.path))),
-    ...(incomplete.length === 0
-      ? []
-      : [
-          manifestsKept.harms(
-            namesOf('manifests-unread', incomplete),
-            `it is not known whether a restart of K3s undoes an edit, because these kinds could not be read completely: ${firstFew(incomplete)}`,
-            `try again. If that does not help, compare those objects with the files in ${folder} yourself`,
-          ),
-        ]),
+    ...harmTo(
+      manifestsKept,
+      'manifests-unread',
+      incomplete,
+      'it is not known whether a restart of K3s undoes an edit, because these kinds could not be read completely',
+      `try again. If that does not help, compare those objects with the files in ${folder} yourself`,
+    ),
     ...unlisted.map((name) =>
       manifestsKept.harms(
         [`manifests-unread:${name}`],

@@ -3,7 +3,7 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about } from '../../model/steps/finding.ts'
-import { clusterDevice } from '../host/cluster-device.ts'
+import { clusterDevice, linkWith } from '../host/cluster-device.ts'
 import { serversOf } from './flag-checks.ts'
 
 /**
@@ -48,11 +48,7 @@ export const virtualAddressShared = (facts: Facts): Finding[] =>
 /** Whether each one is still on a server, and on no more servers than before. Whether it answers is tried with the other traffic paths. */
 export function virtualAddressKept(before: Facts, now: Facts): Finding[] {
   return virtualHolders(before).map(([address, former]) => {
-    const holders = Object.values(now.nodes)
-      .filter(({ network }) =>
-        network.links.some(({ addresses }) => addresses.some((one) => one.startsWith(`${address}/`))),
-      )
-      .map(({ name }) => name)
+    const holders = Object.values(now.nodes).flatMap((node) => (linkWith(node, address) ? node.name : []))
     const where = `${address} is on ${holders.join(' and ') || 'no node'}`
     if (holders.length === 1) return virtualKept.fine(where)
     const level = holders.length > 0 && holders.length <= former.length ? 'warns' : 'blocks'

@@ -18,7 +18,16 @@ import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { triedExceptions } from './exceptions.ts'
 import { apiServers } from './node-addresses.ts'
 import { familiesOf } from './ranges.ts'
-import { type Direction, type End, type Evaluator, evaluatorOf, type Flow, type Policy, typesOf } from './verdict.ts'
+import {
+  type Direction,
+  directions,
+  type End,
+  type Evaluator,
+  evaluatorOf,
+  type Flow,
+  type Policy,
+  typesOf,
+} from './verdict.ts'
 
 const habits = ['bothWays', 'narrowestDecides', 'unknownPortOpens', 'sctp', 'inRange', 'seesLabel'] as const
 
@@ -54,8 +63,6 @@ export interface PolicyComparison {
  * create pods and policies that take hours.
  */
 const mostSteps = 3_000_000
-
-const directions: readonly Direction[] = ['Ingress', 'Egress']
 
 /** Whether the two can read a policy differently at all. */
 function isSuspect({ spec }: Policy, later: Enforcer): boolean {

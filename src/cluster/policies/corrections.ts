@@ -12,7 +12,7 @@ import { added, type Correction, withCorrections } from './correction.ts'
 import { type CiliumSettings, ciliumOn, ciliumWith } from './enforcers.ts'
 import { policyManifest } from './manifests.ts'
 import { namesAllPods, nodesInRanges, type PlacedRule, placedRules } from './ranges.ts'
-import { matches, opposite, ownPods, type Policy, type Receivers, receiversIn, typesOf } from './verdict.ts'
+import { directions, matches, opposite, ownPods, type Policy, type Receivers, receiversIn, typesOf } from './verdict.ts'
 import { possibleDifferences } from './waiting.ts'
 
 export interface Corrected {
@@ -110,7 +110,7 @@ const addition = (
   rules: readonly PlacedRule[],
   isWaiting = false,
 ): Correction[] =>
-  (['Ingress', 'Egress'] as const).flatMap((direction) => {
+  directions.flatMap((direction) => {
     const own = rules
       .filter((one) => one.direction === direction && (isWaiting || !receivers.lackPorts(policy, direction, one.rule)))
       .map(({ rule: { peers, ports } }) => ({ [direction === 'Ingress' ? 'from' : 'to']: peers, ports }))

@@ -13,6 +13,7 @@ import {
   areOpen,
   blocksIn,
   type Direction,
+  directions,
   type End,
   type Evaluator,
   opposite,
@@ -113,7 +114,7 @@ export function doubtfulPeers(
   const openAt = (grants: Map<string, Ends>, ports: string) => (grants.get(ports) ?? 0n) | (grants.get(allPorts) ?? 0n)
   for (const [place, end] of ends.entries()) {
     if (end.kind !== 'pod') continue
-    for (const direction of ['Ingress', 'Egress'] as const) {
+    for (const direction of directions) {
       const [one, other] = [today(end.pod, place, direction), later(end.pod, place, direction)]
       const peers = union([...one.keys(), ...other.keys()].map((ports) => openAt(one, ports) ^ openAt(other, ports)))
       add(direction, place, peers)

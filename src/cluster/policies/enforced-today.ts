@@ -3,7 +3,7 @@
 import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { about, harmTo, onEachNode } from '../../model/steps/finding.ts'
 import { runsKubeRouter } from '../cilium/old-iptables.ts'
 import { isMigrated } from '../cilium/standing.ts'
 import { flagsInForce, serversOf } from '../k3s/flag-checks.ts'
@@ -12,16 +12,14 @@ import { namespacedName } from '../pods/namespaced-name.ts'
 import { hasPoliciesOff } from '../values/policies-off.ts'
 import { kubeRouterEnforces } from './checks.ts'
 import { ruleName } from './cilium-rules.ts'
-import { policiesOf } from './verdict.ts'
+import { directions, policiesOf } from './verdict.ts'
 
 const asFlags = about('policies-as-flags', "policies are enforced as K3s' flags say")
 
 function policiesEnforcedNow(facts: Facts): Finding[] {
   const isOff = serversOf(facts)[0]?.k3s.flags['disable-network-policy']?.value === 'true'
   const policies = facts.kube.policies.length
-  return Object.values(facts.nodes).map((node) => {
-    const { name, unit } = node
-    const here = asFlags.on(name)
+  return onEachNode(facts, 'unit', asFlags, (unit, here, node) => {
     const hasRules = kubeRouterEnforces(node)
     if (hasRules && !isOff) return here.fine('kube-router enforces the policies')
     if (policies > 0)
@@ -30,7 +28,7 @@ function policiesEnforcedNow(facts: Facts): Finding[] {
         `there are NetworkPolicies, but ${isOff ? "K3s' policy controller is off" : 'kube-router has no rules'}: they are not enforced today, and Cilium will enforce all of them`,
         isOff
           ? 'delete the policies that you do not want enforced. To list them: kubectl get networkpolicies -A'
-          : `find out why before you migrate. On ${name}: journalctl -u ${unit.name} | grep -i "network policy controller". A kernel without the module ip_set is a known cause`,
+          : `find out why before you migrate. On ${node.name}: journalctl -u ${unit.name} | grep -i "network policy controller". A kernel without the module ip_set is a known cause`,
       )
     return hasRules
       ? here.notes(
@@ -51,31 +49,26 @@ export function noPolicyOpensWithRules(facts: Facts): Finding[] {
   const withRules = Object.values(nodes).flatMap((node) => (kubeRouterEnforces(node) ? node.name : []))
   const policies = kube.pods
     .filter((pod) => withRules.includes(pod.node ?? '') && !ofCilium.has(namespacedName(pod)))
-    .flatMap((pod) => (['Ingress', 'Egress'] as const).flatMap((way) => policiesOf(kube.policies, pod, way)))
-  const names = [...new Set(policies.map(namespacedName))].sort()
-  if (names.length === 0) return []
-  return [
-    stayEnforced.harms(
-      namesOf('policy-opens', names),
-      `the old rules still refuse connections that these NetworkPolicies forbid, and afterwards K3s enforces none of them: ${firstFew(names)}`,
-      'to have them enforced, move to Cilium, which also removes the rules: migrate plan. Or delete the policies that you no longer need',
-    ),
-  ]
+    .flatMap((pod) => directions.flatMap((way) => policiesOf(kube.policies, pod, way)))
+  return harmTo(
+    stayEnforced,
+    'policy-opens',
+    [...new Set(policies.map(namespacedName))].sort(),
+    'the old rules still refuse connections that these NetworkPolicies forbid, and afterwards K3s enforces none of them',
+    'to have them enforced, move to Cilium, which also removes the rules: migrate plan. Or delete the policies that you no longer need',
+  )
 }
 
 const ofCiliumsKinds = about('cilium-policies', 'no policy needs Cilium')
 
-function noIdleCiliumPolicies({ kube: { cilium } }: Facts): Finding[] {
-  const names = [...new Set(cilium.rules?.map(ruleName))]
-  if (names.length === 0 || cilium.config !== null) return []
-  return [
-    ofCiliumsKinds.harms(
-      namesOf('cilium-policy-begins', names),
-      `nothing enforces these policies of Cilium's own kinds today, and Cilium will refuse what they forbid: ${firstFew(names)}`,
-      'save a copy of the policies that you do not want enforced, and delete them. To list them: kubectl get cnp,ccnp -A',
-    ),
-  ]
-}
+const noIdleCiliumPolicies = ({ kube: { cilium } }: Facts): Finding[] =>
+  harmTo(
+    ofCiliumsKinds,
+    'cilium-policy-begins',
+    cilium.config === null ? [...new Set(cilium.rules?.map(ruleName))] : [],
+    "nothing enforces these policies of Cilium's own kinds today, and Cilium will refuse what they forbid",
+    'save a copy of the policies that you do not want enforced, and delete them. To list them: kubectl get cnp,ccnp -A',
+  )
 
 export const noPolicyBegins: Rule = {
   checks: [asFlags, ofCiliumsKinds],

@@ -1,7 +1,9 @@
 import type { KubeFacts, KubePod } from '../../access/kube/facts.ts'
 import type { PolicySpec } from '../../access/kube/policy-spec.ts'
+import { kubeRouter } from './enforcers.ts'
 import { podFinder } from './selectors.ts'
-import { ownPods, type Policy, policiesOf } from './verdict.ts'
+import { callOf } from './translation.ts'
+import { isPort, ownPods, type Policy, policiesOf } from './verdict.ts'
 
 type Ports = PolicySpec['ingress'][number]['ports']
 
@@ -36,11 +38,7 @@ export function hostNetworkRules({ facts: { kube } }: { facts: { kube: KubeFacts
   })
 }
 
-/** Whether a rule opens this port. A named port is the container's. */
+/** Whether a rule opens this port, in any protocol. A named port is the container's. */
 export const opensPort = ({ ports }: HostNetworkRule, port: number, backend: KubePod): boolean =>
   ports.length === 0 ||
-  ports.some(({ port: own, endPort }) => {
-    if (own === null) return true
-    if (typeof own === 'number') return port >= own && port <= (endPort ?? own)
-    return backend.containerPorts?.some((one) => one.name === own && one.port === port) ?? false
-  })
+  ports.some((one) => isPort(one, callOf({ kind: 'pod', pod: backend }, { ...one, port }), kubeRouter))

@@ -22,17 +22,11 @@ export const gatewayOf = (podCidr: string): string => freeAddressIn(podCidr, [po
 export const externalIpsOf = (node: NodeFacts | undefined): string[] =>
   node?.k3s.settings?.['node-external-ip']?.split(',').map((one) => one.trim()) ?? []
 
-export interface ApiServer {
-  name: string
-  address: string
-  port: number
-}
-
 /**
  * The endpoints of the Service `kubernetes`, which Cilium's entity `kube-apiserver` stands for.
  * Source: K3s pkg/cli/server/server.go
  */
-export const apiServers = ({ kube, nodes }: Pick<Facts, 'kube' | 'nodes'>): ApiServer[] =>
+export const apiServers = ({ kube, nodes }: Pick<Facts, 'kube' | 'nodes'>) =>
   kube.nodes.flatMap(({ name, internalIp, labels }) => {
     const node = nodes[name]
     if (node ? node.unit.role !== 'server' : !('node-role.kubernetes.io/control-plane' in labels)) return []

@@ -6,20 +6,27 @@ import type { Finding } from '../../engine/model.ts'
 import { freeAddressIn, isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, firstFew, namesOf, withAccepted } from '../../model/steps/finding.ts'
+import { about, harmTo, withAccepted } from '../../model/steps/finding.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { doubtfulPeers } from './doubtful-peers.ts'
 import { endsOf, type Port, portFinder } from './ends.ts'
 import { ciliumOf } from './enforcers.ts'
 import { gatewayOf } from './node-addresses.ts'
 import { correctionsAreProtected } from './protection.ts'
-import { type Direction, type End, evaluatorOf, type Flow, matches, type Policy, typesOf } from './verdict.ts'
+import {
+  type Direction,
+  directions,
+  type End,
+  evaluatorOf,
+  type Flow,
+  matches,
+  type Policy,
+  typesOf,
+} from './verdict.ts'
 import { podFor } from './waiting.ts'
 
 /** Of those that a correction selects, and that policies can tell apart. A namespace's owner can make thousands. */
 const mostPods = 20
-
-const directions: readonly Direction[] = ['Ingress', 'Egress']
 
 const between = (own: End, peer: End, direction: Direction): Pick<Flow, 'from' | 'to'> =>
   direction === 'Ingress' ? { from: peer, to: own } : { from: own, to: peer }
@@ -115,18 +122,13 @@ export function correctionsUpToDate(given: Facts): Finding[] {
     ),
   ].map(namespacedName)
 
-  const harm = (name: string, those: readonly string[], effect: string) =>
-    those.length === 0
-      ? []
-      : check.harms(
-          namesOf(name, those),
-          `these corrections, which the run has added, ${effect}: ${firstFew(those)}`,
-          'tighten or delete them, as you did your policies. To list them: kubectl get networkpolicies,ciliumnetworkpolicies -A -l cni-migrate.io/correction',
-        )
+  const these = 'these corrections, which the run has added,'
+  const fix =
+    'tighten or delete them, as you did your policies. To list them: kubectl get networkpolicies,ciliumnetworkpolicies -A -l cni-migrate.io/correction'
   return [
-    harm('policy-opens', names, 'allow connections that your own policies now forbid'),
-    harm('policy-closes', leftOver, 'isolate pods that your own policies no longer isolate'),
-  ].flat()
+    ...harmTo(check, 'policy-opens', names, `${these} allow connections that your own policies now forbid`, fix),
+    ...harmTo(check, 'policy-closes', leftOver, `${these} isolate pods that your own policies no longer isolate`, fix),
+  ]
 }
 
 /** What `verify`, `policies` and `export` say about the corrections that a cluster has. */

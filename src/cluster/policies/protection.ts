@@ -19,7 +19,7 @@ import {
 } from '../../access/kube/protection.ts'
 import { readableCommand } from '../../base/quote.ts'
 import type { Finding } from '../../engine/model.ts'
-import { about, type Check, firstFew, namesOf } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew, harmTo } from '../../model/steps/finding.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import type { Correction } from './correction.ts'
 import { metadataBeside } from './manifests.ts'
@@ -122,20 +122,15 @@ export const changedTogether: Check = about(
   'a policy that has corrections is not changed without them',
 )
 
-const staysOpen = (policies: readonly string[]): string =>
-  `if you tighten or delete one of these policies, nothing tells you that its corrections go on allowing what it allows today: ${firstFew(policies)}`
+const staysOpen =
+  'if you tighten or delete one of these policies, nothing tells you that its corrections go on allowing what it allows today'
 
 /** For a move, with the corrections that it will make. */
 export function correctionsCanBeProtected(kube: KubeFacts, corrections: readonly Correction[]): Finding[] {
   const policies = [...new Set(corrections.flatMap(({ policy, replaces }) => (replaces === null ? policy : [])))]
-  if (policies.length === 0 || canProtect(kube)) return []
-  return [
-    changedTogether.harms(
-      namesOf('correction-unprotected', policies),
-      `K3s before ${firstRelease} has no admission policies. So ${staysOpen(policies)}`,
-      `upgrade K3s to ${firstRelease} or later before the move`,
-    ),
-  ]
+  const what = `K3s before ${firstRelease} has no admission policies. So ${staysOpen}`
+  const fix = `upgrade K3s to ${firstRelease} or later before the move`
+  return canProtect(kube) ? [] : harmTo(changedTogether, 'correction-unprotected', policies, what, fix)
 }
 
 /** For a cluster that has corrections. */
@@ -148,7 +143,7 @@ export function correctionsAreProtected(kube: KubeFacts): Finding[] {
   const upgrade = canProtect(kube) ? '' : `upgrade K3s to ${firstRelease} or later. Then, `
   return [
     changedTogether.warns(
-      staysOpen(lacking),
+      `${staysOpen}: ${firstFew(lacking)}`,
       `${upgrade}once the move has finished, run: migrate run --runbook after-update`,
     ),
   ]

@@ -13,7 +13,17 @@ import { portKey } from './ends.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { apiServers, senderAddress, translatedPorts } from './node-addresses.ts'
 import { callOf } from './translation.ts'
-import { areOpen, blocksIn, type Direction, isPort, type Policy, type Rule, rulesOf, typesOf } from './verdict.ts'
+import {
+  areOpen,
+  blocksIn,
+  type Direction,
+  directions,
+  isPort,
+  type Policy,
+  type Rule,
+  rulesOf,
+  typesOf,
+} from './verdict.ts'
 
 export interface PlacedRule {
   direction: Direction
@@ -21,7 +31,7 @@ export interface PlacedRule {
 }
 
 export const placedRules = (policy: Policy): PlacedRule[] =>
-  (['Ingress', 'Egress'] as const)
+  directions
     .filter((direction) => typesOf(policy.spec).includes(direction))
     .flatMap((direction) => rulesOf(policy, direction).map((rule) => ({ direction, rule })))
 

@@ -8,6 +8,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { servesBalancersBesideKubeProxy } from '../cilium/release-table.ts'
+import { linkWith } from '../host/cluster-device.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { letRunCorrect, sameConnections } from './checks.ts'
 import { afterMove } from './corrections.ts'
@@ -34,8 +35,7 @@ const nodeAt = (name: string, address: string): End => ({ kind: 'node', name, ad
 function endsAt({ kube, nodes }: Facts, address: string): End[] {
   const holder = kube.nodes.find(
     ({ name, internalIp, internalIp6 }) =>
-      [internalIp, internalIp6, ...externalIpsOf(nodes[name])].includes(address) ||
-      nodes[name]?.network.links.some((link) => link.addresses.some((one) => one.startsWith(`${address}/`))),
+      [internalIp, internalIp6, ...externalIpsOf(nodes[name])].includes(address) || linkWith(nodes[name], address),
   )
   if (holder === undefined) return [{ kind: 'address', address }]
   const own = (address.includes(':') ? holder.internalIp6 : holder.internalIp) ?? address

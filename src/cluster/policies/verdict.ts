@@ -8,7 +8,8 @@ import { isSelected, matches, namespaceLabels, podFinder, policyFinder } from '.
 export { matches }
 
 export type Policy = Facts['kube']['policies'][number]
-export type Direction = 'Ingress' | 'Egress'
+export const directions = ['Ingress', 'Egress'] as const
+export type Direction = (typeof directions)[number]
 type Kube = Pick<Facts['kube'], 'policies' | 'namespaces' | 'pods'>
 
 /**

@@ -12,29 +12,23 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
-
-const sameFolders = about('cni-folders', 'all nodes have their CNI files in the same folders')
-
-export function cniDirsAgree(facts: Facts): Finding[] {
-  const places = Map.groupBy(Object.values(facts.nodes), ({ k3s: { cni } }) => `${cni.confDir} and ${cni.binDir}`)
-  if (places.size === 1) return [sameFolders.fine([...places.keys()].join())]
-  const listed = [...places].map(([place, nodes]) => `${place} on ${firstFew(nodes.map(({ name }) => name))}`)
-  return [
-    sameFolders.blocks(
-      `the folders differ: ${listed.join('; ')}`,
-      'install the same K3s release on all nodes. Or use --runbook k3s-flannel-to-cilium, which allows different folders',
-    ),
-  ]
-}
+import { about, firstFew, namesOf, onEachNode, orFine } from '../../model/steps/finding.ts'
 
 export const cniFoldersAgree: Rule = {
-  checks: [sameFolders],
+  checks: [about('cni-folders', 'all nodes have their CNI files in the same folders')],
   about: ['moves-node-by-node'],
   step: 'cni-dirs',
   reads: ['k3s'],
   onlyAtStart: true,
-  find: cniDirsAgree,
+  find({ nodes }, _run, here) {
+    const places = Map.groupBy(Object.values(nodes), ({ k3s: { cni } }) => `${cni.confDir} and ${cni.binDir}`)
+    if (places.size === 1) return here.fine([...places.keys()].join())
+    const listed = [...places].map(([place, some]) => `${place} on ${firstFew(some.map(({ name }) => name))}`)
+    return here.blocks(
+      `the folders differ: ${listed.join('; ')}`,
+      'install the same K3s release on all nodes. Or use --runbook k3s-flannel-to-cilium, which allows different folders',
+    )
+  },
   reason:
     "Beside flannel, Cilium writes into K3s' CNI folders. They differ between releases of K3s, and Cilium's chart has one for all nodes.",
   remedy: 'Install the same release of K3s on all nodes, or use another runbook.',
@@ -63,32 +57,30 @@ const usesCiliums = about('cni-config', "containerd will use Cilium's CNI config
 
 function cniFolderReady(facts: Facts, inventory: Inventory): Finding[] {
   const wanted = pluginsIn(conflistText(usesPortmap(facts, inventory))) ?? []
-  const found = Object.values(facts.nodes)
-    .filter(runsFlannel)
-    .flatMap(({ name, cni }) => {
-      const here = usesCiliums.on(name)
-      const configurations = configurationsIn(cni, defaultConfDir)
-      const others = configurations.filter(({ path }) => path > conflistPath).map(({ path }) => path)
-      const blockers = configurations.flatMap(({ path, text }) => {
-        if (path < conflistPath)
-          return here.blocks(
-            `${path} sorts before Cilium's CNI configuration by name, so pods would get that network`,
-            `on ${name}, move that file to another folder. K3s with flannel does not read it`,
-          )
-        if (path !== conflistPath || String(pluginsIn(text ?? '')) === String(wanted)) return []
+  const found = onEachNode(facts, 'cni', usesCiliums, (cni, here, { name, k3s }) => {
+    if (!runsFlannel({ k3s })) return null
+    const configurations = configurationsIn(cni, defaultConfDir)
+    const others = configurations.filter(({ path }) => path > conflistPath).map(({ path }) => path)
+    const blockers = configurations.flatMap(({ path, text }) => {
+      if (path < conflistPath)
         return here.blocks(
-          `${path} is left from another installation: it does not have the plugins ${wanted.join(' and ')}`,
-          `on ${name}: rm ${path}. K3s with flannel does not read it`,
+          `${path} sorts before Cilium's CNI configuration by name, so pods would get that network`,
+          `on ${name}, move that file to another folder. K3s with flannel does not read it`,
         )
-      })
-      if (others.length === 0 || keepsOthers.safeParse(inventory.cilium.values).success) return blockers
-      const renamed = here.harms(
-        namesOf('cni-renamed', others),
-        `Cilium will rename ${firstFew(others)} to *.cilium_bak. Podman or nerdctl may need these CNI configurations`,
-        'if a program needs them, set cni.exclusive to false under cilium.values in the inventory',
+      if (path !== conflistPath || String(pluginsIn(text ?? '')) === String(wanted)) return []
+      return here.blocks(
+        `${path} is left from another installation: it does not have the plugins ${wanted.join(' and ')}`,
+        `on ${name}: rm ${path}. K3s with flannel does not read it`,
       )
-      return [...blockers, renamed]
     })
+    if (others.length === 0 || keepsOthers.safeParse(inventory.cilium.values).success) return blockers
+    const renamed = here.harms(
+      namesOf('cni-renamed', others),
+      `Cilium will rename ${firstFew(others)} to *.cilium_bak. Podman or nerdctl may need these CNI configurations`,
+      'if a program needs them, set cni.exclusive to false under cilium.values in the inventory',
+    )
+    return [...blockers, renamed]
+  })
   return orFine(found, usesCiliums, `nothing else is in ${defaultConfDir}`)
 }
 
@@ -97,12 +89,10 @@ const keepsOthers = z.object({ cni: z.object({ exclusive: z.literal(false) }) })
 const ownPlugins = about('cni-plugins', "pods use no CNI plugins besides K3s' own")
 
 function noOtherPlugins(facts: Facts): Finding[] {
-  // Another CNI in place of flannel is judged by K3s' flags. To remove its plugin would cut its pods off.
-  const judged = Object.values(facts.nodes).filter((node) => runsFlannel(node) || isInstalledByRun(facts))
-  const found = judged.flatMap(({ name, cni, k3s }) => {
-    const [first] = configurationsIn(cni, k3s.cni.confDir)
-    if (first === undefined) return []
-    const here = ownPlugins.on(name)
+  const found = onEachNode(facts, 'cni', ownPlugins, (cni, here, node) => {
+    const [first] = configurationsIn(cni, node.k3s.cni.confDir)
+    // Another CNI in place of flannel is judged by K3s' flags. To remove its plugin would cut its pods off.
+    if (first === undefined || !(runsFlannel(node) || isInstalledByRun(facts))) return null
     const plugins = first.text === null ? null : pluginsIn(first.text)
     if (plugins === null)
       return here.unknown(`${first.path} cannot be read as a CNI configuration`, 'check that file yourself')

@@ -1,5 +1,4 @@
 import { isInstalledByRun } from '../../cluster/cilium/health.ts'
-import { flannelVxlan } from '../../cluster/flannel/names.ts'
 import { backendAnnotation, backendNames, backendOf, backends, ipv6PodRange } from '../../cluster/flannel/network.ts'
 import { unusualVxlan } from '../../cluster/flannel/vxlan.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
@@ -8,7 +7,7 @@ import { type Finding, isBlocking } from '../../engine/model.ts'
 import type { Move } from '../../inventory/move.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { type About, about, firstFew, orFine } from '../../model/steps/finding.ts'
+import { type About, about, firstFew, onEachNode, orFine } from '../../model/steps/finding.ts'
 
 const knownBackend = about('flannel-vxlan', "migrate supports flannel's backend")
 
@@ -17,8 +16,7 @@ export function backendKnown(facts: Facts, move: Move): Finding[] {
   const flag = Object.values(facts.nodes).find((node) => node.unit.role === 'server')?.k3s.flags['flannel-backend']
   if (flag === undefined)
     return [knownBackend.unknown('no server has a flannel-backend', 'check the flags of the servers')]
-  const kind = flag.value.split('=')[0] ?? ''
-  if (kind === 'none') return [flannelOffByRun(facts, knownBackend) ?? []].flat()
+  if (flag.value.split('=')[0] === 'none') return [flannelOffByRun(facts, knownBackend) ?? []].flat()
   const backend = backendNames.find((name) => name === flag.value)
   if (backend === undefined)
     return [
@@ -34,10 +32,9 @@ export function backendKnown(facts: Facts, move: Move): Finding[] {
         inPlace,
       ),
     ]
-  const found = Object.values(facts.nodes).flatMap(({ name, k3s }) => {
+  const found = onEachNode(facts, 'k3s', knownBackend, (k3s, here, { name }) => {
     const own = facts.kube.nodes.find((one) => one.name === name)?.annotations[backendAnnotation]
     const file = k3s.flags['flannel-conf']?.value
-    const here = knownBackend.on(name)
     // Such a file can also set the MTU, the port and a pre-shared key.
     if (file !== undefined && backend !== 'vxlan')
       return here.blocks(`flannel on ${name} reads ${file}, and that was never tested with ${backend}`, withoutFile)
@@ -48,12 +45,8 @@ export function backendKnown(facts: Facts, move: Move): Finding[] {
       file === undefined ? `restart K3s ${onServers(facts)}, then on any agents. Or ${stay}` : withoutFile,
     )
   })
-  const unusual = (backend === 'vxlan' && found.length === 0 ? unusualVxlan(facts) : []).map(({ node, what, fix }) =>
-    knownBackend
-      .on(node)
-      .blocks(`${what}. migrate can only restore flannel's routes through ${flannelVxlan}`, `${fix}. Or ${stay}`),
-  )
-  return orFine([...found, ...unusual], knownBackend, `${backend} (${flag.from})`)
+  if (found.length > 0) return found
+  return orFine(backend === 'vxlan' ? unusualVxlan(facts, knownBackend) : [], knownBackend, `${backend} (${flag.from})`)
 }
 
 const stay = 'stay with flannel'
@@ -62,39 +55,29 @@ const withoutFile = `choose the backend only with flannel-backend, remove flanne
 
 const ipv4First = about('ipv4-only', 'pods and Services have IPv4 addresses first')
 
-export function familiesKnown(facts: Facts, move: Move): Finding[] {
+export function familiesKnown(facts: Facts, move: Move): Finding {
   const ranges = Object.values(facts.nodes).flatMap(({ name, k3s }) =>
     ['cluster-cidr', 'service-cidr'].flatMap((key) => {
       const flag = k3s.flags[key]
-      return flag?.value.includes(':') ? [{ name, what: `${key} is ${flag.value} (${flag.from})`, ...flag }] : []
+      const here = ipv4First.on(name)
+      return flag?.value.includes(':') ? [{ here, what: `${key} is ${flag.value} (${flag.from})`, ...flag }] : []
     }),
   )
   const [any, first] = [ranges[0], ranges.find(({ value }) => value.split(',')[0]?.includes(':'))]
-  if (any === undefined) return [ipv4First.fine('yes')]
+  if (any === undefined) return ipv4First.fine('yes')
   if (first !== undefined)
-    return [
-      ipv4First
-        .on(first.name)
-        .blocks(
-          `${first.what}: Cilium's tunnel and migrate's safety checks need IPv4 as the first address family`,
-          stay,
-        ),
-    ]
+    return first.here.blocks(
+      `${first.what}: Cilium's tunnel and migrate's safety checks need IPv4 as the first address family`,
+      stay,
+    )
   if (move.kind === 'restart')
-    return [
-      ipv4First
-        .on(any.name)
-        .blocks(`${any.what}: migrate supports dual-stack only if the pods keep their addresses`, inPlace),
-    ]
+    return any.here.blocks(`${any.what}: migrate supports dual-stack only if the pods keep their addresses`, inPlace)
   const lacking = facts.kube.nodes.filter(({ internalIp6, podCidr6 }) => !internalIp6 || !podCidr6)
-  if (lacking.length > 0)
-    return [
-      ipv4First.blocks(
-        `${firstFew(lacking.map(({ name }) => name))} has no IPv6 address or pod range in Kubernetes`,
-        'give K3s both addresses as node-ip. A node gets its ranges only when it joins',
-      ),
-    ]
-  return [ipv4First.fine(`dual-stack: pods keep ${ipv6PodRange(facts)} too`)]
+  if (lacking.length === 0) return ipv4First.fine(`dual-stack: pods keep ${ipv6PodRange(facts)} too`)
+  return ipv4First.blocks(
+    `${firstFew(lacking.map(({ name }) => name))} has no IPv6 address or pod range in Kubernetes`,
+    'give K3s both addresses as node-ip. A node gets its ranges only when it joins',
+  )
 }
 
 /**
@@ -129,7 +112,7 @@ export const flannelSupported: Rule = {
   step: 'k3s-as-expected',
   reads: ['unit', 'k3s', 'kube', 'network'],
   onlyAtStart: true,
-  find: (now, { inventory: { cilium } }) => [...backendKnown(now, cilium.move), ...familiesKnown(now, cilium.move)],
+  find: (now, { inventory: { cilium } }) => [...backendKnown(now, cilium.move), familiesKnown(now, cilium.move)],
   reason:
     "`migrate` moves only from K3s' own flannel, with IPv4 as the first address family. [host-gw, WireGuard and dual-stack](../networks.md) need the move in place. VXLAN must have the id 1 and no direct routing, because a rollback restores only routes through `flannel.1`.",
   remedy: 'Set `cilium.podCidr` to `keep`, or stay with flannel.',

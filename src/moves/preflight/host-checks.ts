@@ -3,7 +3,6 @@ import { backupBytes } from '../../cluster/datastore/kind.ts'
 import { evictionBytes, inMiB, MiB } from '../../cluster/host/disk-room.ts'
 import { workloadForKubectl } from '../../cluster/pods/workload.ts'
 import type { Finding } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, onEachNode, orFine, readAgain } from '../../model/steps/finding.ts'
@@ -35,44 +34,33 @@ export const clocksAgree: Rule = {
 /** An estimate, for the layers both packed and unpacked. */
 const imagesBytes = 1280 * MiB
 
-const enoughSpace = about('disk-space', 'the disks have enough free space')
-
-export function diskSpaceFree(facts: Facts, { lifeboat }: Inventory): Finding[] {
-  const found = Object.values(facts.nodes).flatMap((node) => {
-    const { name, host } = node
-    const forBackup = name === lifeboat ? backupBytes(facts, name) : 0
-    const neededBytes = imagesBytes + (forBackup ?? 0)
-    const here = enoughSpace.on(name)
-    return [
-      ...(forBackup === null
-        ? [
-            here.unsure(
-              "the size of the datastore is not known, so migrate can't tell how much space its backup needs",
-              'make sure that twice the size of /var/lib/rancher/k3s/server/db is free',
-            ),
-          ]
-        : []),
-      ...host.disks.flatMap((disk) => {
-        const limitBytes = evictionBytes(facts, node, disk)
+export const disksHaveRoom: Rule = {
+  checks: [about('disk-space', 'the disks have enough free space')],
+  about: ['installs-cilium'],
+  step: 'hosts-fit',
+  reads: ['unit', 'k3s', 'host', 'etcd', 'kube'],
+  onlyAtStart: true,
+  find(now, { inventory }, check) {
+    const found = onEachNode(now, 'host', check, ({ disks }, here, node) => {
+      const forBackup = node.name === inventory.lifeboat ? backupBytes(now, node.name) : 0
+      const neededBytes = imagesBytes + (forBackup ?? 0)
+      const tooFull = disks.flatMap((disk) => {
+        const limitBytes = evictionBytes(now, node, disk)
         const lackingBytes = neededBytes + limitBytes - disk.freeBytes
         if (lackingBytes <= 0) return []
         return here.blocks(
           `${disk.path} has ${inMiB(disk.freeBytes)} free and needs ${inMiB(neededBytes)} for Cilium's images${forBackup ? " and the datastore's backup" : ''}${limitBytes > 0 ? `. Another ${inMiB(limitBytes)} must stay free, or the kubelet evicts pods` : ''}`,
           `free some space on ${disk.path}: ${Math.ceil(lackingBytes / MiB)} MiB or more`,
         )
-      }),
-    ]
-  })
-  return orFine(found, enoughSpace, "there is space for Cilium's images and the datastore's backup")
-}
-
-export const disksHaveRoom: Rule = {
-  checks: [enoughSpace],
-  about: ['installs-cilium'],
-  step: 'hosts-fit',
-  reads: ['unit', 'k3s', 'host', 'etcd', 'kube'],
-  onlyAtStart: true,
-  find: (now, { inventory }) => diskSpaceFree(now, inventory),
+      })
+      const sizeUnknown = here.unsure(
+        "the size of the datastore is not known, so migrate can't tell how much space its backup needs",
+        'make sure that twice the size of /var/lib/rancher/k3s/server/db is free',
+      )
+      return forBackup === null ? [sizeUnknown, ...tooFull] : tooFull
+    })
+    return orFine(found, check, "there is space for Cilium's images and the datastore's backup")
+  },
   reason:
     "Every node needs space for Cilium's images, and one server for the datastore's backup. Neither may make a kubelet evict pods.",
   remedy: 'Free as much space as the finding says.',

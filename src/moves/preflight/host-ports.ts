@@ -5,7 +5,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, type Check, firstFew } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew, onEachNode } from '../../model/steps/finding.ts'
 
 export const hostPortsKept: Check = about('host-ports-kept', 'host ports and ServiceLB keep working')
 
@@ -17,18 +17,11 @@ export function hostPorts(facts: Facts, inventory: Inventory, nodePorts: PortRan
   if (pods.length === 0) return [hostPortsKept.fine('no pod has a host port')]
   const used = portsNamed(pods)
   if (!inventory.cilium.kubeProxyReplacement) {
-    const without = Object.values(facts.nodes).filter(({ host }) => host.commands.iptables === false)
-    return [
-      hostPortsKept.fine(`${used}; through the portmap plugin`),
-      ...without.map(({ name }) =>
-        findsIptables
-          .on(name)
-          .blocks(
-            'the plugin needs the iptables program, and neither the node nor its K3s has one',
-            'install iptables on the node',
-          ),
-      ),
-    ]
+    const lacking = 'the plugin needs the iptables program, and neither the node nor its K3s has one'
+    const found = onEachNode(facts, 'host', findsIptables, ({ commands }, here) =>
+      commands.iptables === false ? here.blocks(lacking, 'install iptables on the node') : null,
+    )
+    return [hostPortsKept.fine(`${used}; through the portmap plugin`), ...found]
   }
   const { first, last } = nodePorts
   const isDead = (port: number) => port >= first && port <= last

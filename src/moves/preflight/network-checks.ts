@@ -210,11 +210,10 @@ export const tunnelStaysInTailscale: Rule = {
   reads: ['host', 'network', 'kube'],
   when: ({ inventory }) => inventory.nodes.length > 1,
   find: (now, _run, check) =>
-    Object.values(now.nodes).flatMap(({ name, network: { rules } }) => {
+    onEachNode(now, 'network', check, ({ rules }, here, { name }) => {
       const first = (pattern: RegExp) => Number.parseInt(rules.find((rule) => pattern.test(rule)) ?? '', 10)
       const bypass = first(/ fwmark 0x80000\/0xff0000 /)
       if (Number.isNaN(bypass) || !clusterDevice(now, name)?.name.startsWith('tailscale')) return []
-      const here = check.on(name)
       return first(/ fwmark 0x400\/0xf00 lookup 52\b/) < bypass
         ? here.fine('a routing rule keeps the tunnel inside Tailscale')
         : here.harms(

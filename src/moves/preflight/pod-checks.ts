@@ -10,7 +10,7 @@ import { withCorrectionsToCome } from '../../cluster/policies/move-checks.ts'
 import { evaluatorOf, type Flow, matches } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import type { Facts } from '../../model/facts/facts.ts'
+import { type Facts, type NodeFacts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, type Check, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import { waves } from '../../model/steps/waves.ts'
@@ -121,13 +121,15 @@ export function podsStartAgain(facts: Facts, due?: readonly string[]): Finding[]
   return orFine(found, startsAgain, 'no pod with restartPolicy Never is expected to run until its restart')
 }
 
+const cacheLinkOf = (node?: NodeFacts) => node?.network.links.find(({ name }) => name === 'nodelocaldns')
+
 function policiesClosingCache(facts: Facts, { cilium }: Inventory): string[] {
   const { facts: then } = afterMove(facts, cilium)
   const judges = { today: evaluatorOf(facts.kube), later: evaluatorOf(then.kube, ciliumOn(then, cilium)) }
   // The cache may also hold the ClusterIP of the cluster's DNS, which Cilium translates.
   const clusterIps = facts.kube.services.flatMap(({ clusterIp, clusterIp6 }) => [clusterIp, clusterIp6])
   const queries = facts.kube.pods.filter(isAlive).flatMap((pod) =>
-    (facts.nodes[pod.node ?? '']?.network.links.find(({ name }) => name === 'nodelocaldns')?.addresses ?? [])
+    (cacheLinkOf(facts.nodes[pod.node ?? ''])?.addresses ?? [])
       .map((one) => one.replace(/\/.*/, ''))
       .filter((address) => !clusterIps.includes(address) && !address.startsWith('fe80:'))
       .map(
@@ -141,26 +143,6 @@ function policiesClosingCache(facts: Facts, { cilium }: Inventory): string[] {
   )
   const lost = queries.filter((one) => judges.today.verdict(one).allowed && !judges.later.verdict(one).allowed)
   return [...new Set(lost.flatMap((one) => [...decidersOf(judges, one)].map(namespacedName)))]
-}
-
-const noDnsCache = about('node-local-dns', 'pods query the cluster DNS directly')
-
-export function dnsCaches(facts: Facts, inventory: Inventory): Finding {
-  const caching = Object.values(facts.nodes).filter(({ network }) =>
-    network.links.some((link) => link.name === 'nodelocaldns'),
-  )
-  if (caching.length === 0) return noDnsCache.fine('no node has the interface of a NodeLocal DNSCache')
-  const closing = policiesClosingCache(facts, inventory)
-  if (closing.length > 0)
-    return noDnsCache.harms(
-      namesOf('policy-closes', closing),
-      `the pods of ${firstFew(closing)} would lose NodeLocal DNSCache: under Cilium, no ipBlock matches the address of the cache`,
-      'add an egress rule to these policies that has port 53 for UDP and TCP, and no "to"',
-    )
-  return noDnsCache.unsure(
-    `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tested with NodeLocal DNSCache`,
-    'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
-  )
 }
 
 export const podsCanRestart: Rule = {
@@ -205,11 +187,25 @@ export const budgetsAllowRestarts: Rule = {
 }
 
 export const dnsCacheReached: Rule = {
-  checks: [noDnsCache],
+  checks: [about('node-local-dns', 'pods query the cluster DNS directly')],
   accepts: { 'policy-closes:NAMESPACE/NAME': 'the pods of that policy lose NodeLocal DNSCache' },
   about: ['switches-pods'],
   step: 'pods-can-move',
-  ...asBeforeMove(['kube', 'unit', 'k3s', 'host', 'network'], (now, run) => dnsCaches(now, withCorrectionsToCome(run))),
+  ...asBeforeMove(['kube', 'unit', 'k3s', 'host', 'network'], (now, run, here) => {
+    const caching = Object.values(now.nodes).filter(cacheLinkOf)
+    if (caching.length === 0) return here.fine('no node has the interface of a NodeLocal DNSCache')
+    const closing = policiesClosingCache(now, withCorrectionsToCome(run))
+    if (closing.length > 0)
+      return here.harms(
+        namesOf('policy-closes', closing),
+        `the pods of ${firstFew(closing)} would lose NodeLocal DNSCache: under Cilium, no ipBlock matches the address of the cache`,
+        'add an egress rule to these policies that has port 53 for UDP and TCP, and no "to"',
+      )
+    return here.unsure(
+      `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tested with NodeLocal DNSCache`,
+      'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
+    )
+  }),
   reason:
     "NodeLocal DNSCache answers on a dummy interface. Cilium takes that address for the node's own, which no `ipBlock` matches.",
   remedy: 'Add an egress rule that has port 53 and no `to`.',

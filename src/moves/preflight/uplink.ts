@@ -2,14 +2,14 @@
 
 import { flannelAnnotations } from '../../cluster/flannel/names.ts'
 import { backendOf, flannelAddress, ipv6PodRange } from '../../cluster/flannel/network.ts'
-import { clusterDevice } from '../../cluster/host/cluster-device.ts'
+import { clusterDevice, linkWith } from '../../cluster/host/cluster-device.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
 import { defaultConfig } from '../../cluster/k3s/flag-edits.ts'
 import type { Finding } from '../../engine/model.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, orFine } from '../../model/steps/finding.ts'
+import { type About, about, onEachNode, orFine } from '../../model/steps/finding.ts'
 
 const check = about('pod-traffic-path', 'pod traffic keeps its route between the nodes')
 const overwriteAnnotation = `${flannelAnnotations}public-ip-overwrite`
@@ -32,9 +32,6 @@ export function idleFlags(facts: Facts): string[] {
   return isSame || nodes.length === 1 ? ['flannel-external-ip'] : []
 }
 
-const linkWith = ({ network }: NodeFacts, address: string): string | undefined =>
-  network.links.find(({ addresses }) => addresses.some((one) => one.split('/')[0] === address))?.name
-
 /** A node on which flannel uses the address `now` of the interface `from`, and Cilium would use `later` of `to`. */
 interface Detour {
   node: NodeFacts
@@ -47,16 +44,16 @@ interface Detour {
 }
 
 /** By the addresses that flannel has published. A tunnel of Cilium carries IPv6 inside IPv4, so only host-gw needs both. */
-function detourOf(facts: Facts, node: NodeFacts, known: Facts['kube']['nodes'][number]): Detour | undefined {
+function detoursOf(facts: Facts, node: NodeFacts, known: Facts['kube']['nodes'][number]): Detour[] {
   const isDualStack = ipv6PodRange(facts) !== undefined
   const ipv4 = { now: flannelAddress(known), later: known.internalIp }
   const ipv6 = { now: flannelAddress(known, true), later: known.internalIp6 }
   const nodeIp = [ipv4.now, ...(isDualStack ? [ipv6.now ?? ipv6.later] : [])].join(',')
   return [ipv4, ...(isDualStack && backendOf(facts) === 'host-gw' ? [ipv6] : [])].flatMap(({ now, later }) => {
     if (!now || !later || now === later) return []
-    const [from, to] = [linkWith(node, now), linkWith(node, later)]
+    const [from, to] = [linkWith(node, now)?.name, linkWith(node, later)?.name]
     return from !== undefined && from === to ? [] : [{ node, now, later, from, to, nodeIp }]
-  })[0]
+  })
 }
 
 /** In the form that the file which has this flag takes. */
@@ -82,59 +79,51 @@ function repairsOf(facts: Facts, { node, to, nodeIp }: Detour, all: readonly Det
   ]
 }
 
-function byAddresses(facts: Facts, detours: readonly Detour[]): Finding[] {
+function byAddresses(facts: Facts, detour: Detour, all: readonly Detour[], here: About): Finding {
   const on = (link: string | undefined) => (link === undefined ? '' : ` on ${link}`)
-  return detours.map((detour) => {
-    const { node, now, later, from, to } = detour
-    const repairs = repairsOf(facts, detour, detours)
-    return check
-      .on(node.name)
-      .blocks(
-        `flannel sends pod traffic to ${now}${on(from)}, and Cilium would send it to ${later}${on(to)}. Cilium would use another network than flannel, which may be slower, unencrypted or closed`,
-        repairs.length === 0
-          ? 'stay with flannel'
-          : `first let flannel and the node's address use one network, the same on every node: ${repairs.join(', or ')}. Then reboot ${node.name}. Or stay with flannel`,
-      )
-  })
+  const { node, now, later, from, to } = detour
+  const repairs = repairsOf(facts, detour, all)
+  return here.blocks(
+    `flannel sends pod traffic to ${now}${on(from)}, and Cilium would send it to ${later}${on(to)}. Cilium would use another network than flannel, which may be slower, unencrypted or closed`,
+    repairs.length === 0
+      ? 'stay with flannel'
+      : `first let flannel and the node's address use one network, the same on every node: ${repairs.join(', or ')}. Then reboot ${node.name}. Or stay with flannel`,
+  )
 }
 
 /** host-gw's routes do not work through the others. */
 const isEthernet = ({ network }: NodeFacts, link: string): boolean =>
   !network.links.some(({ name, kind }) => name === link && /^(tun|wireguard)$/.test(kind))
 
-function byFlag(facts: Facts, { name, k3s }: NodeFacts): Finding[] {
+function byFlag(facts: Facts, { name, k3s }: NodeFacts, here: About): Finding | null {
   const now = k3s.flags['flannel-iface']?.value
   const later = clusterDevice(facts, name)
-  if (!now || later === null || later.name === now) return []
-  return [
-    check
-      .on(name)
-      .blocks(
-        `flannel sends pod traffic through ${now}, and Cilium would send it to ${later.address} on ${later.name}: perhaps unencrypted, or not at all`,
-        `give K3s the address of ${now} as node-ip first, or stay with flannel`,
-      ),
-  ]
+  if (!now || later === null || later.name === now) return null
+  return here.blocks(
+    `flannel sends pod traffic through ${now}, and Cilium would send it to ${later.address} on ${later.name}: perhaps unencrypted, or not at all`,
+    `give K3s the address of ${now} as node-ip first, or stay with flannel`,
+  )
 }
 
 export function sameUplink(facts: Facts): Finding[] {
   const overwritten = otherTunnelEnds(facts)
-  const found = Object.values(facts.nodes).flatMap((node): Finding | Detour | Finding[] => {
+  const detours: Detour[] = []
+  const found = onEachNode(facts, 'k3s', check, (_, here, node) => {
     const end = overwritten.find(({ name }) => name === node.name)
     if (end !== undefined)
-      return check
-        .on(node.name)
-        .blocks(
-          `flannel reaches ${node.name} at ${end.address}, by its annotation ${overwriteAnnotation}. Cilium would send to its InternalIP ${end.internalIp}, which other sites may not reach`,
-          "first connect the sites by a VPN, give K3s the node's VPN address as node-ip, and remove the annotation. Or stay with flannel",
-        )
+      return here.blocks(
+        `flannel reaches ${node.name} at ${end.address}, by its annotation ${overwriteAnnotation}. Cilium would send to its InternalIP ${end.internalIp}, which other sites may not reach`,
+        "first connect the sites by a VPN, give K3s the node's VPN address as node-ip, and remove the annotation. Or stay with flannel",
+      )
     const known = facts.kube.nodes.find(({ name }) => name === node.name)
     // The annotations stay when flannel is off.
     const isPublished = known && flannelAddress(known) && runsFlannel(node) && facts.kube.nodes.length > 1
-    return isPublished ? (detourOf(facts, node, known) ?? []) : byFlag(facts, node)
+    if (!isPublished) return byFlag(facts, node, here)
+    detours.push(...detoursOf(facts, node, known).slice(0, 1))
+    return null
   })
-  const detours = found.filter((one) => 'node' in one)
-  const others = found.filter((one) => 'level' in one)
-  return orFine([...others, ...byAddresses(facts, detours)], check, "flannel uses the interface of each node's address")
+  const ofDetours = detours.map((one) => byAddresses(facts, one, detours, check.on(one.node.name)))
+  return orFine([...found, ...ofDetours], check, "flannel uses the interface of each node's address")
 }
 
 export const podTrafficKeepsPath: Rule = {

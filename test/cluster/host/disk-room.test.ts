@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { roomLeft } from '../../../src/cluster/host/disk-room.ts'
-import { diskSpaceFree } from '../../../src/moves/preflight/host-checks.ts'
+import { disksHaveRoom } from '../../../src/moves/preflight/host-checks.ts'
+import { foundBy } from '../../support/rules.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 const GiB = 1024 ** 3
@@ -16,7 +17,7 @@ function cluster(freeGiB: number, host: object = {}, kubeletArg = '') {
 const limits = (hard: string, soft = {}) => ({ eviction: { hard: { nodefs: hard, imagefs: hard }, soft } })
 
 test("images that would take a disk below K3s' limit of 5 % block", () => {
-  expect(diskSpaceFree(cluster(2.25), someInventory)).toMatchObject([
+  expect(foundBy(disksHaveRoom, cluster(2.25), someInventory)).toMatchObject([
     {
       level: 'blocks',
       detail: expect.stringContaining('Another 1485 MiB must stay free, or the kubelet evicts pods'),
@@ -38,7 +39,7 @@ test.each([
   ],
   ['a flag that leaves no limit for disks', cluster(1.5, limits('5%'), 'eviction-hard=memory.available<1Gi'), 'fine'],
 ])('pre-flight, with %s', (_, facts, level) => {
-  expect(diskSpaceFree(facts, someInventory)).toMatchObject([{ level }])
+  expect(foundBy(disksHaveRoom, facts, someInventory)).toMatchObject([{ level }])
 })
 
 test('verify names a disk that is near the limit, and a /run that is filling up', () => {

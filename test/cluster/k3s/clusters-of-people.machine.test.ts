@@ -112,7 +112,7 @@ test('a flag that the inventory calls harmless does not', async () => {
 
 test('dual-stack and IPVS', async () => {
   const dual = await clusterOf(inConfig('cluster-cidr: 10.42.0.0/16,fd00:42::/56\nservice-cidr: 10.43.0.0/16\n'))
-  expect(blocking(familiesKnown(dual, restarting))).toEqual([
+  expect(blocking([familiesKnown(dual, restarting)])).toEqual([
     expect.stringContaining('cluster-cidr is 10.42.0.0/16,fd00:42::/56'),
   ])
   const ipvs = await clusterOf(inConfig('kube-proxy-arg:\n  - proxy-mode=ipvs\n  - ipvs-strict-arp=true\n'))

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { localApi } from '../../../src/cluster/k3s/api-checks.ts'
-import { egressSelector, kubeProxyMode } from '../../../src/cluster/k3s/checks.ts'
+import { apiReachesPods, kubeProxyMode } from '../../../src/cluster/k3s/checks.ts'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
 import { flagsInForce, flagsSupported, serverFlagsAgree } from '../../../src/cluster/k3s/flag-checks.ts'
 import { controllerOff } from '../../../src/cluster/k3s/kube-router-checks.ts'
@@ -9,6 +9,7 @@ import type { Facts } from '../../../src/model/facts/facts.ts'
 import { backendKnown, familiesKnown } from '../../../src/moves/preflight/flannel-checks.ts'
 import { runbookOf } from '../../../src/run/chosen-runbook.ts'
 import { both, eachIsTold, flag, on, onServers } from '../../runbooks/spoiled.ts'
+import { foundBy } from '../../support/rules.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
 
 const restarting = { kind: 'restart' }
@@ -142,7 +143,9 @@ test('no restart is advised that would start flannel under Cilium', () => {
 })
 
 test('one cause is one blocker', () => {
-  expect(familiesKnown(spoiled(onServers(flag('cluster-cidr', '10.42.0.0/16,fd00::/56'))), restarting)).toHaveLength(1)
+  expect(familiesKnown(spoiled(onServers(flag('cluster-cidr', '10.42.0.0/16,fd00::/56'))), restarting).level).toBe(
+    'blocks',
+  )
   expect(controllerOff(someFacts())).toHaveLength(1)
   const onlyEtcd = on('s1', ({ k3s }) => {
     k3s.otherFlags = ['disable-apiserver', 'disable-scheduler'].map((name) => ({ name, from: '/c' }))
@@ -171,9 +174,12 @@ test('with one server, no finding speaks of several', () => {
   on('s1', flag('egress-selector-mode', 'pod'))(facts)
   delete facts.nodes.s2
   delete facts.nodes.s3
-  const findings = [serverFlagsAgree, (one) => backendKnown(one, restarting), egressSelector, controllerOff].flatMap(
-    (check) => check(facts),
-  )
+  const findings = [
+    serverFlagsAgree,
+    (one) => backendKnown(one, restarting),
+    (one) => foundBy(apiReachesPods, one),
+    controllerOff,
+  ].flatMap((check) => check(facts))
   expect(findings).toHaveLength(3)
   expect(JSON.stringify(findings)).not.toMatch(/servers|every server/)
 })

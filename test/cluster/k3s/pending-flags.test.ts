@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { effectiveFlags } from '../../../src/cluster/k3s/effective-flags.ts'
-import { ciliumAddressesTaken } from '../../../src/cluster/k3s/node-address.ts'
 import { noEditPending } from '../../../src/cluster/k3s/pending-flags.ts'
 import { restartHarm } from '../../../src/cluster/k3s/restart-harm.ts'
 import { isBlocking } from '../../../src/engine/model.ts'
@@ -282,7 +281,8 @@ test("a restart may take cilium_host's address from a Node, and no advice keeps 
   network.links.push({ ...network.links[0], name: 'cilium_host', addresses: ['10.52.3.7/32'] })
   object.internalIp = '10.52.3.7'
   expect(restartHarm(facts.nodes.a1, facts.kube, keepInventory)).toBeUndefined()
-  expect(ciliumAddressesTaken(facts).find(({ target }) => target === 'a1').fix).toContain(`node-ip: ${own}`)
+  const found = judged(['restarts-k3s', 'switches-pods'], facts).filter(({ id }) => id === 'k3s-node-address')
+  expect(found.find(({ target }) => target === 'a1').fix).toContain(`node-ip: ${own}`)
 })
 
 test("an empty datastore's variable is an edit only on a server without a datastore of its own", () => {

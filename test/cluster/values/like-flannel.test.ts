@@ -38,7 +38,7 @@ test.each([
   (backend, dualStack, values) => {
     const context = wanting(onNetwork(backend, { dualStack }))
     const { facts, inventory } = context
-    expect([...backendKnown(facts, inPlace), ...familiesKnown(facts, inPlace)]).toMatchObject([
+    expect([...backendKnown(facts, inPlace), familiesKnown(facts, inPlace)]).toMatchObject([
       { level: 'fine' },
       { level: 'fine' },
     ])
@@ -102,7 +102,7 @@ test.each([
 test.each(['fd00:42::/56', 'fd00:42::/56,10.42.0.0/16'])('IPv6 alone or first is refused: %s', (value) => {
   const facts = onNetwork('vxlan')
   facts.nodes.s1.k3s.flags['cluster-cidr'] = { value, from: 'the unit' }
-  expect(familiesKnown(facts, inPlace)).toMatchObject([{ level: 'blocks', fix: 'stay with flannel' }])
+  expect(familiesKnown(facts, inPlace)).toMatchObject({ level: 'blocks', fix: 'stay with flannel' })
 })
 
 test("an IPv6 address beyond Cilium's 65,535 blocks", () => {

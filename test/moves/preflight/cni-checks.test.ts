@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
-import { cniDirsAgree } from '../../../src/moves/preflight/cni-checks.ts'
+import { cniFoldersAgree } from '../../../src/moves/preflight/cni-checks.ts'
 import { eachIsTold, found, on, values } from '../../runbooks/spoiled.ts'
+import { foundBy } from '../../support/rules.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const configured = (name: string, settings: unknown) =>
@@ -52,11 +53,11 @@ test('the configuration that a run has written, and one that is kept, are as nee
 
 test('different folders block, and the finding lists them for each node', () => {
   const facts = someFacts()
-  expect(cniDirsAgree(facts)).toMatchObject([{ level: 'fine' }])
+  expect(foundBy(cniFoldersAgree, facts)).toMatchObject([{ level: 'fine' }])
   const { a1 } = facts.nodes
   if (!a1) throw new Error('no node a1')
   a1.k3s.cni.binDir = '/var/lib/rancher/k3s/data/current/bin'
-  expect(cniDirsAgree(facts)).toMatchObject([
+  expect(foundBy(cniFoldersAgree, facts)).toMatchObject([
     { level: 'blocks', detail: expect.stringMatching(/data\/cni on s1, s2, s3; .*current\/bin on a1/) },
   ])
 })

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest'
-import { budgetsAllow, dnsCaches, podsEndSoon, podsStartAgain } from '../../../src/moves/preflight/pod-checks.ts'
+import { budgetsAllow, podsEndSoon, podsStartAgain } from '../../../src/moves/preflight/pod-checks.ts'
 import { both, cilium, eachIsTold, found, obstacles, on, pod, policy } from '../../runbooks/spoiled.ts'
-import { someFacts, someInventory } from '../../support/some-facts.ts'
+import { judged } from '../../support/rules.ts'
+import { someFacts } from '../../support/some-facts.ts'
 
 const scheduled = (ageMs: number) => (facts) => {
   const { kube } = facts
@@ -144,7 +145,8 @@ test.each([
   for (const { network } of Object.values(facts.nodes))
     network.links.push({ name: 'nodelocaldns', kind: 'dummy', up: false, addresses: ['169.254.20.10/32'] })
   policy({ podSelector: {}, policyTypes: ['Egress'], egress: [{ to, ports: [{ port: 53, protocol: 'UDP' }] }] })(facts)
-  expect(dnsCaches(facts, someInventory).accept).toEqual(names)
+  const found = judged(['switches-pods', 'corrects-policies'], facts).find(({ id }) => id === 'node-local-dns')
+  expect(found.accept).toEqual(names)
 })
 
 test.each([
