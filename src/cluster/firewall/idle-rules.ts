@@ -133,9 +133,8 @@ export function idleRules(transition: Transition, { node, chains }: Firewall): (
       ...ofKind('other', 'drop').flatMap((one) => {
         const cause = causeOf(transition, base, one)
         if (cause !== 'forward') return cause === null ? [] : named(one.rule.text, cause)
-        return isCopied(one)
-          ? []
-          : { ...named(one.rule.text, cause), commands: howToCopy(transition, node, base, one.rule) }
+        if (isCopied(one)) return []
+        return { ...named(one.rule.text, cause), commands: howToCopy(transition, node, base, one.rule) }
       }),
       ...forFormerPort(transition, ofKind('other')).map((rule) => named(rule, 'tunnel')),
     ]

@@ -3,7 +3,7 @@
  * routing. K3s' variables and the file of flannel-conf can set both. Another UDP port changes no route. Pure.
  */
 
-import { type Finding } from '../../engine/model.ts'
+import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { type About, type Check, onEachNode } from '../../model/steps/finding.ts'
 import { readsFlannelVariables } from '../k3s/release-table.ts'

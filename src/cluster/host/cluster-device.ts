@@ -1,4 +1,4 @@
-import { type Facts, type NodeFacts } from '../../model/facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 
 export type Device = NonNullable<NodeFacts['host']['uplink']>
 

@@ -4,7 +4,7 @@ import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import type { Family } from '../../model/facts/family.ts'
 import { pathSchema } from '../../model/facts/names.ts'
-import type { Sections } from '../../model/facts/sections.ts'
+import { inTwos } from './lines.ts'
 
 const cniFileSchema = z.object({
   path: pathSchema,
@@ -29,23 +29,15 @@ declare module '../../model/facts/facts.ts' {
 
 const types: Readonly<Record<string, CniFacts['files'][string]['type']>> = { f: 'file', d: 'dir', l: 'link' }
 
-/** The output as pairs: a path, and its value. */
-function byPath(sections: Sections, name: string): Map<string, string> {
-  const fields = sections.fields(name)
-  return new Map(fields.flatMap((path, at) => (at % 2 === 0 ? [[path, fields[at + 1] ?? '']] : [])))
-}
-
 export const cniFamily: Family<CniFacts> = {
   script: shellFile(import.meta.url, './read-cni.sh'),
   parse(sections) {
-    const texts = byPath(sections, 'cni.texts')
+    const texts = new Map(inTwos(sections.fields('cni.texts')))
     // `sha256sum -z`: digest, two characters, path.
     const digests = new Map(sections.fields('cni.digests').map((one) => [one.slice(66), one.slice(0, 64)]))
     const files: CniFacts['files'] = {}
-    const fields = sections.fields('cni.list')
-    for (let at = 0; at < fields.length; at += 2) {
-      const path = fields[at + 1] ?? ''
-      const [, kind, mode, sizeBytes] = /^(\S) ([0-7]+) (\d+)$/.exec(fields[at] ?? '') ?? []
+    for (const [described, path] of inTwos(sections.fields('cni.list'))) {
+      const [, kind, mode, sizeBytes] = /^(\S) ([0-7]+) (\d+)$/.exec(described) ?? []
       if (sizeBytes === undefined) throw new FailedError(`cni.list: expected type, mode and size of ${path}`)
       const type = types[kind ?? '']
       // The private keys of WireGuard, flannel's and Cilium's, are none of our business.

@@ -13,6 +13,7 @@ import type { Family } from '../../model/facts/family.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { type About, about, firstFew, onEachNode, orFine, readAgain } from '../../model/steps/finding.ts'
 import { defaultBinDir, defaultConfDir } from '../host/cni-files.ts'
+import { inTwos } from '../host/lines.ts'
 
 /** CNI folders, of configurations and of plugins alike. null: config.toml could not be read. */
 export const containerdSchema = z
@@ -50,10 +51,10 @@ export const containerdFamily: Family<ContainerdFacts> = {
   script: shellFile(import.meta.url, './read-containerd.sh'),
   parse(sections) {
     if (sections.optional('containerd.given') === null) return null
-    const fields = sections.fields('containerd.named').slice(0, 2 * mostFolders)
+    const named = inTwos(sections.fields('containerd.named').slice(0, 2 * mostFolders))
     return {
       given: sections.lines('containerd.given').slice(0, mostFolders),
-      named: fields.flatMap((file, at) => (at % 2 === 0 ? { file, folder: fields[at + 1] ?? '' } : [])),
+      named: named.map(([file, folder]) => ({ file, folder })),
       used: usedIn(sections.optional('containerd.used') ?? ''),
     }
   },

@@ -15,11 +15,8 @@ export interface Word {
   from: string
 }
 
-interface Variable {
-  name: string
-  value: string
-  from: string
-}
+/** A variable, or a flag among the arguments. */
+type Setting = Given & { name: string }
 
 export interface FlagSources {
   role: 'server' | 'agent'
@@ -28,7 +25,7 @@ export interface FlagSources {
   /** config.yaml first, then its drop-ins in the order of their names. */
   files: readonly { path: string; text: string }[]
   /** Variables in the order in which systemd sets them: the last one wins. */
-  env: readonly Variable[]
+  env: readonly Setting[]
 }
 
 /** A value, and the path of the file that sets it, or `default`. */
@@ -166,8 +163,8 @@ function effective(name: string, given: readonly Given[]): Given | null {
 export const isTruth = (value: string): boolean => /^([01tTfF]|TRUE|true|True|FALSE|false|False)$/.test(value)
 const truth = (value: string) => (/^[1tT]/.test(value) ? 'true' : 'false')
 
-function fromArgs(words: readonly Word[]): (Given & { name: string })[] {
-  const given: (Given & { name: string })[] = []
+function fromArgs(words: readonly Word[]): Setting[] {
+  const given: Setting[] = []
   for (let at = 0; at < words.length; at++) {
     const word = words[at]
     const [, written, value] = /^--?([A-Za-z][A-Za-z0-9-]*)(?:=(.*))?$/s.exec(word?.text ?? '') ?? []
@@ -186,7 +183,7 @@ function fromArgs(words: readonly Word[]): (Given & { name: string })[] {
  * The words as systemd gives them to K3s: `$NAME` alone becomes the words of its value, `${NAME}` its text. A variable that is
  * not set is empty.
  */
-export function expandVariables(words: readonly Word[], env: readonly Variable[]): Word[] {
+export function expandVariables(words: readonly Word[], env: readonly Setting[]): Word[] {
   const variableNamed = (name: string) => env.findLast((one) => one.name === name)
   return words.flatMap((word) => {
     const [, alone] = /^\$([A-Za-z_][A-Za-z0-9_]*)$/.exec(word.text) ?? []

@@ -66,10 +66,6 @@ export const serverOnly = [
   'service-cidr',
 ]
 
-const wordsSchema = z.array(z.string())
-
-const variablesSchema = z.record(z.string(), z.string())
-
 const annotated = <T>(schema: z.ZodType<T>, text = ''): T | null =>
   unlessThrown(() => schema.parse(JSON.parse(text))) ?? null
 
@@ -80,10 +76,10 @@ export interface Started extends Flags {
 
 /** The flags that a node was started with, from the annotations that K3s writes at each start; null: there are none. */
 export function startedWith(annotations: Readonly<Record<string, string>> = {}): Started | null {
-  const words = annotated(wordsSchema, annotations['k3s.io/node-args'])
+  const words = annotated(z.array(z.string()), annotations['k3s.io/node-args'])
   if (words === null) return null
   const args = joined(words.slice(1)).map((text) => ({ text, from: '' }))
-  const variables = annotated(variablesSchema, annotations['k3s.io/node-env'])
+  const variables = annotated(z.record(z.string(), z.string()), annotations['k3s.io/node-env'])
   // K3s' install script gives an agent the servers' variables too.
   const env = [...Object.keys(supported), ...compared].flatMap((flag) => {
     const name = variableFor(flag, words[0] ?? '') ?? ''

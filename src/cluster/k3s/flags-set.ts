@@ -1,18 +1,14 @@
 /** Which flags the changes of a run have set. They may be those of an earlier release. Pure. */
 import { z } from 'zod'
 import type { RunChange } from '../../model/rules/rule.ts'
+import type { FlagEdit } from './flag-edits.ts'
 import { k3sFlags } from './flags.ts'
 
 const flagFiles = z.object({
   files: z.array(z.object({ path: z.string(), edits: z.array(z.object({ key: z.string(), value: z.string() })) })),
 })
 
-export interface FlagSet {
-  target: string
-  path: string
-  key: string
-  value: string
-}
+export type FlagSet = FlagEdit & { target: string; path: string }
 
 export const flagsSetBy = (changes: readonly RunChange[]): FlagSet[] =>
   changes

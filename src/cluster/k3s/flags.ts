@@ -4,7 +4,7 @@ import { z } from 'zod'
 import { readFile, removeFile, writeFileAtomic } from '../../access/ssh/files.ts'
 import { mustWrite } from '../../access/ssh/run.ts'
 import { bytesOf, textOf } from '../../access/ssh/text.ts'
-import { FailedError, InputError } from '../../base/errors.ts'
+import { FailedError, unlessThrown } from '../../base/errors.ts'
 import { sha256 } from '../../engine/json.ts'
 import { type Operation, type TaskContext, toDo } from '../../engine/model.ts'
 import { type Facts, type NodeFacts, withNode } from '../../model/facts/facts.ts'
@@ -328,14 +328,8 @@ function fileEdits(facts: Facts, target: string, wanted: FlagsWanted['flags']): 
 }
 
 /** undefined: a flag is written in a way that cannot be edited, such as JSON. */
-function editedIfPlain(file: Pick<FileEdit, 'kind' | 'edits' | 'path'>, text: string): string | undefined {
-  try {
-    return edited(file, text)
-  } catch (error) {
-    if (error instanceof InputError) return undefined
-    throw error
-  }
-}
+const editedIfPlain = (file: Pick<FileEdit, 'kind' | 'edits' | 'path'>, text: string): string | undefined =>
+  unlessThrown(() => edited(file, text))
 
 const edited = ({ kind, edits, path }: Pick<FileEdit, 'kind' | 'edits' | 'path'>, text: string): string =>
   kind === 'drop-in'

@@ -197,9 +197,7 @@ const shortNames: Readonly<Record<string, string>> = { c: 'config', t: 'token', 
 export const fullName = (name: string): string =>
   Object.keys(supported).find((one) => supported[one]?.short === name) ?? shortNames[name] ?? name
 
-export type FlagUse = 'judged' | 'harmless' | 'unsupported' | 'unknown'
-
-export function useOf(name: string): FlagUse {
+export function useOf(name: string): 'judged' | 'harmless' | 'unsupported' | 'unknown' {
   if (name in supported) return 'judged'
   if (name in unsupported) return 'unsupported'
   return harmless.has(name) ? 'harmless' : 'unknown'

@@ -36,28 +36,19 @@ const jumpsTo = (rule: Rule, chains: ReadonlySet<string>): boolean =>
   (rule.text.match(/(?<=\s-[jg]\s+)\S+/g) ?? []).some((name) => chains.has(name) || name.includes('"')) &&
   chains.has(targetOf(rule) ?? '')
 
-/** Rules in a deleted chain go with it. Jumps to it are listed, because the kernel keeps a chain that has jumps. */
-function removalOf(table: Table, ownChains: ReadonlySet<string>, ownRules: ReadonlySet<Rule>): TableRemoval {
-  return {
-    chains: chainNames(table, (name) => ownChains.has(name)),
-    rules: table.rules
-      .filter((rule) => !ownChains.has(rule.chain) && (ownRules.has(rule) || jumpsTo(rule, ownChains)))
-      .map((rule) => rule.text),
-  }
-}
-
 /** Everything that the finders find, and all jumps to it. */
 export function planRemoval(ruleset: Ruleset, finders: readonly RuleFinder[]): Removal {
-  const found = Map.groupBy(
-    finders.flatMap((find) => find(ruleset)),
-    (one) => one.table,
-  )
+  const found = finders.flatMap((find) => find(ruleset))
   const removal: Removal = {}
   for (const table of ruleset) {
-    const own = found.get(table.name) ?? []
-    const [chains, rules] = [own.flatMap((one) => one.chains), own.flatMap((one) => one.rules)]
-    const removed = removalOf(table, new Set(chains), new Set(rules))
-    if (removed.chains.length + removed.rules.length > 0) removal[table.name] = removed
+    const own = found.filter((one) => one.table === table.name)
+    const [ownChains, ownRules] = [new Set(own.flatMap((one) => one.chains)), new Set(own.flatMap((one) => one.rules))]
+    const chains = chainNames(table, (name) => ownChains.has(name))
+    // Rules in a deleted chain go with it. Jumps to it are listed, because the kernel keeps a chain that has jumps.
+    const rules = table.rules
+      .filter((rule) => !ownChains.has(rule.chain) && (ownRules.has(rule) || jumpsTo(rule, ownChains)))
+      .map((rule) => rule.text)
+    if (chains.length + rules.length > 0) removal[table.name] = { chains, rules }
   }
   return removal
 }

@@ -88,17 +88,8 @@ const namedPortsOf = (policy: Policy): NonNullable<KubePod['containerPorts']> =>
       typeof port === 'string' ? { name: port, port: 61_000 + at, protocol, hostPort: null } : [],
     )
 
-/** The other reasons depend on a pod's ports, which are not known. */
-const certain: readonly Reason[] = [
-  'inRange',
-  'toNodes',
-  'fromNodes',
-  'wholeNode',
-  'unlisted',
-  'seesLabel',
-  'narrowestDecides',
-  'bothWays',
-]
+/** Stand-ins can't show these: they depend on a pod's ports, which are not known. */
+const uncertain: readonly Reason[] = ['unknownPortOpens', 'sctp', 'otherServers', 'several']
 
 /** What differs as soon as each of these policies selects pods, and its peers run. */
 export function onceSelecting(facts: Facts, waiting: readonly Policy[], compare: Compare): PolicyDifference[] {
@@ -120,7 +111,7 @@ export function onceSelecting(facts: Facts, waiting: readonly Policy[], compare:
   })
   const policies = new Set(waiting.map(namespacedName))
   const { differences } = compare({ ...facts, kube: { ...facts.kube, pods: [...facts.kube.pods, ...standIns] } })
-  return differences.filter(({ policy, reason }) => policies.has(policy) && certain.includes(reason))
+  return differences.filter(({ policy, reason }) => policies.has(policy) && !uncertain.includes(reason))
 }
 
 /**

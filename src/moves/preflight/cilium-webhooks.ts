@@ -9,7 +9,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
-import { isOneNode, notRead, notSaved } from './pod-checks.ts'
+import { isOneNode, notRead } from './pod-checks.ts'
 
 /** Resources that are written while pods move: by the run, by Cilium or by controllers. */
 const written = new Set([
@@ -37,13 +37,9 @@ const written = new Set([
 const reachable = about('webhooks-reachable', 'the API servers reach the admission webhooks')
 
 export function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
-  if (facts.obstacles === undefined) return [notSaved(reachable, 'webhooks')]
-  const { webhooks, unread } = facts.obstacles
-  const kinds = Object.keys(unread)
-    .filter((kind) => kind.endsWith('WebhookConfiguration'))
-    .sort()
-  const why = unread[kinds[0] ?? '']
-  if (why !== undefined) return [notRead(reachable, kinds, why, kinds.join(',').toLowerCase())]
+  const unread = notRead(reachable, facts, 'MutatingWebhookConfiguration', 'ValidatingWebhookConfiguration')
+  if (unread.length > 0) return unread
+  const { webhooks = [] } = facts.obstacles ?? {}
   const found = webhooks.flatMap(({ configuration, name, service, resources }) => {
     if (service === null) return []
     const pods = podsOf(facts, service)

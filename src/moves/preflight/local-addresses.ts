@@ -37,10 +37,10 @@ const named = (services: readonly Service[]) => firstFew(services.map(({ namespa
 
 const hasUdp = ({ ports }: Service): boolean => ports.some(({ protocol }) => protocol === 'UDP')
 
-export const localAddressNames = (services: readonly Service[]): string[] =>
+const localAddressNames = (services: readonly Service[]): string[] =>
   namesOf('local-address', services.map(namespacedName))
 
-export function lacksPodOnSomeNode({ kube }: Facts, service: Service): boolean {
+function lacksPodOnSomeNode({ kube }: Facts, service: Service): boolean {
   const pods = podsBehind(kube.pods, service)
   const ready = pods.filter((pod) => pod.ready || service.publishesUnready)
   // While no pod is ready, nothing answers on flannel either. Then it counts where the pods will be.

@@ -10,7 +10,7 @@ import { withCorrectionsToCome } from '../../cluster/policies/move-checks.ts'
 import { evaluatorOf, type Flow, matches } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
-import { type Facts, type NodeFacts } from '../../model/facts/facts.ts'
+import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, type Check, firstFew, namesOf, orFine, readAgain } from '../../model/steps/finding.ts'
 import { waves } from '../../model/steps/waves.ts'
@@ -18,13 +18,18 @@ import { waves } from '../../model/steps/waves.ts'
 export const notSaved = (check: Check, what: string): Finding =>
   check.unsure(`the saved facts have no ${what}`, readAgain)
 
-/** These objects could show a harm. A name accepts that, because the owner can't mend a format that migrate does not know. */
-export const notRead = (check: Check, kinds: readonly string[], why: string, look: string): Finding =>
-  check.harms(
-    namesOf('not-read', kinds),
-    `the objects of the kind ${kinds.join(' and ')} could not be read, so it is not known whether the run does harm here: ${why}`,
-    `plan again when the API lists them. If it can't, look at them yourself: kubectl get ${look}`,
-  )
+/**
+ * Says why the objects of these kinds are unknown, if they are. They could show a harm. A name accepts that, because the owner can't
+ * mend a format that migrate does not know.
+ */
+export function notRead(check: Check, { obstacles }: Facts, ...asked: string[]): Finding[] {
+  if (obstacles === undefined) return [notSaved(check, `objects of the kind ${asked.join(' or ')}`)]
+  const kinds = asked.filter((kind) => obstacles.unread[kind] !== undefined)
+  if (kinds[0] === undefined) return []
+  const detail = `the objects of the kind ${kinds.join(' and ')} could not be read, so it is not known whether the run does harm here: ${obstacles.unread[kinds[0]]}`
+  const fix = `plan again when the API lists them. If it can't, look at them yourself: kubectl get ${kinds.join(',').toLowerCase()} -A`
+  return [check.harms(namesOf('not-read', kinds), detail, fix)]
+}
 
 /** Longhorn runs these pods for ever, and replaces them itself. `volumesSafe` says what to do about Longhorn. */
 const isLonghorns = ({ owner }: Pod): boolean =>
@@ -36,10 +41,9 @@ const budgetsKept = about('disruption-budgets', 'PodDisruptionBudgets allow a re
 
 /** @param together the groups of nodes that restart their pods at the same time */
 export function budgetsAllow(facts: Facts, together: readonly (readonly string[])[] = []): Finding[] {
-  if (facts.obstacles === undefined) return [notSaved(budgetsKept, 'PodDisruptionBudgets')]
-  const { disruptionBudgets, unread } = facts.obstacles
-  if (unread.PodDisruptionBudget !== undefined)
-    return [notRead(budgetsKept, ['PodDisruptionBudget'], unread.PodDisruptionBudget, 'pdb -A')]
+  const unread = notRead(budgetsKept, facts, 'PodDisruptionBudget')
+  if (unread.length > 0) return unread
+  const { disruptionBudgets = [] } = facts.obstacles ?? {}
   // Longhorn names each budget as its pod.
   const longhorns = new Set(facts.kube.pods.filter(isLonghorns).map(namespacedName))
   const found = disruptionBudgets

@@ -10,7 +10,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, type Check, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
-import { notRead, notSaved } from './pod-checks.ts'
+import { notRead } from './pod-checks.ts'
 
 const longhorn = 'driver.longhorn.io'
 const untilDetached =
@@ -52,13 +52,6 @@ export const isCeph = (kind: string) => /\.(rbd|cephfs)\.csi\.ceph\.com$/.test(k
 
 /** They serve a volume for many nodes by NFS, behind a Service. */
 const sharesByNfs = [longhorn, 'pxd.portworx.com', 'robin']
-
-/** Says why PersistentVolumes are unknown, if they are. */
-function volumesUnread(check: Check, { obstacles }: Facts): Finding[] {
-  if (obstacles === undefined) return [notSaved(check, 'volumes')]
-  const why = obstacles.unread.PersistentVolume
-  return why === undefined ? [] : [notRead(check, ['PersistentVolume'], why, 'pv')]
-}
 
 type Volume = NonNullable<Facts['obstacles']>['volumes'][number]
 
@@ -144,7 +137,7 @@ export function nfsThroughServices(facts: Facts): Finding[] {
     ...(perhaps.length > 0 ? ['the servers are Services'] : []),
   ]
   // Only a kernel that is known to lack the fix makes a volume block.
-  const found = volumesUnread(nfsKept, facts).map((one) =>
+  const found = notRead(nfsKept, facts, 'PersistentVolume').map((one) =>
     faulty.length > 0 ? one : nfsKept.unsure(one.detail, one.fix),
   )
   if (hanging.length > 0)
@@ -196,7 +189,7 @@ export function volumesSafe(facts: Facts): Finding[] {
       ),
     )
   return orFine(
-    [...volumesUnread(volumesKept, facts), ...failing, ...doubtful],
+    [...notRead(volumesKept, facts, 'PersistentVolume'), ...failing, ...doubtful],
     volumesKept,
     volumes.length === 0 ? 'no PersistentVolumes' : `${volumes.length} volumes, none known to be served by pods`,
   )
