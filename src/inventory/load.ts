@@ -86,20 +86,18 @@ function open(
   const parsed = parseInventory(bytes, file, missing)
   const { valuesFile, chart: source, ...cilium } = parsed.cilium
   const lifeboat = lifeboatOf(parsed)
-  const { runbook } = parsed
+  const { cluster, k3s, probes, maxWaveSize, approvals, runbook } = parsed
   const common = {
     file: path,
-    cluster: parsed.cluster,
+    cluster,
     nodes: parsed.nodes.map((node) => resolveNode(parsed, node, dirname(path))),
     lifeboat,
     canary: canaryOf(parsed, lifeboat),
     ...(parsed.canary === undefined && { isCanaryDefault: true as const }),
-    k3s: parsed.k3s,
-    probes: parsed.probes,
-    ...(parsed.maxWaveSize === undefined ? {} : { maxWaveSize: parsed.maxWaveSize }),
+    k3s,
+    probes,
     accept: [...parsed.accept, ...(parsed.flows?.accept ?? [])],
-    ...(parsed.approvals === undefined ? {} : { approvals: parsed.approvals }),
-    ...(runbook === undefined ? {} : { runbook: isRunbookFile(runbook) ? absolute(runbook) : runbook }),
+    ...defined({ maxWaveSize, approvals, runbook: runbook && isRunbookFile(runbook) ? absolute(runbook) : runbook }),
     stateDir: stateDirOf(file, parsed.stateDir, options),
   }
   return {

@@ -408,12 +408,11 @@ export type CiliumSettings = Omit<InventoryFile['cilium'], 'chart' | 'valuesFile
 }
 
 /** The inventory with defaults, absolute paths and merged SSH settings. */
-export interface Inventory {
+export interface Inventory extends Pick<InventoryFile, 'cluster' | 'k3s' | 'probes' | 'maxWaveSize' | 'approvals'> {
   /** Absolute path of the file it was read from. */
   file: string
   /** By which plans know it. New plans get the first; the others are those of earlier releases. */
   digests: readonly [string, ...string[]]
-  cluster: { name: string }
   nodes: readonly InventoryNode[]
   /** For a run that goes on: the nodes that the file lists by now, and its plan lacks. They are not among `nodes`. */
   added?: readonly InventoryNode[]
@@ -423,16 +422,11 @@ export interface Inventory {
   canary: string
   /** The file names no canary, so a stage may begin on another node. */
   isCanaryDefault?: true
-  maxWaveSize?: number
   cilium: CiliumSettings
   /** For a plan of an earlier release. */
   spellings?: Spellings
-  k3s: { harmlessFlags: readonly string[]; databaseBackup?: string }
-  probes: { externalTargets: readonly string[]; exclude?: { namespaces: string[]; ports: number[] } }
   /** The names under `accept` and `flows.accept`. No digest covers them, so they may change while a run is stopped. */
   accept: readonly string[]
-  /** Absent: no approval is needed. */
-  approvals?: Approvals
   /** A built-in runbook's name, or the absolute path of a file. */
   runbook?: string
   /** Absolute path. The files of a run are in `<stateDir>/<cluster>/`. */
