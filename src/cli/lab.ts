@@ -54,7 +54,8 @@ export function labCommand(): Command {
       const { inventory } = self.optsWithGlobals<K3sFlags>()
       const chosen = await chosenK3s({ ...rest, k3s, images, chart, mirror, inventory })
       const made = await up({ ...rest, k3s: chosen, say: printLine })
-      process.stdout.write(json ? toJson(describe(made)) : nextSteps(made, scenarios[rest.scenario].summary))
+      const { isDualStack, exec, run, ...described } = made
+      process.stdout.write(json ? toJson(described) : nextSteps(made, scenarios[rest.scenario].summary))
     })
 
   lab
@@ -155,15 +156,6 @@ function faultTable(): string {
   ]
   return helpTable(rows)
 }
-
-const describe = ({ name, scenario, stateDir, inventoryFile, operatorNamespace, nodes }: Lab) => ({
-  name,
-  scenario,
-  stateDir,
-  inventoryFile,
-  operatorNamespace,
-  nodes,
-})
 
 const toJson = (value: unknown) => printedJson(value, 2)
 

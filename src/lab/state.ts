@@ -90,17 +90,18 @@ interface Nodes {
 
 /** Cilium as the inventory names it. Copies its chart into the lab's folder, because the nodes reach no repository. */
 export function ciliumFrom(dir: string, chart: Chart, { sysResource, imported }: Nodes) {
-  const { path, version, capabilities: wanted, digests } = chart
+  const { path, version, capabilities: wanted, images } = chart
   const file = `cilium-${version}.tgz`
   copyFileSync(path, `${dir}/${file}`)
   // An archive that lacks the chart's digest has its image only by the tag.
+  const [hasAgent, hasOperator] = images.map(({ digest = '' }) => imported.includes(digest))
   const byTag = { image: { useDigest: false } }
   const possible = ([container, names]: [string, readonly string[]]) =>
     [container, names.filter((name) => name !== 'SYS_RESOURCE')] as const
   const capabilities = Object.fromEntries(Object.entries(wanted).map(possible))
   const values = {
-    ...(imported.includes(digests.agent) ? {} : byTag),
-    ...(imported.includes(digests.operator) ? {} : { operator: byTag }),
+    ...(hasAgent ? {} : byTag),
+    ...(hasOperator ? {} : { operator: byTag }),
     ...(sysResource ? {} : { securityContext: { capabilities } }),
   }
   return { version, chart: { path: file }, values }

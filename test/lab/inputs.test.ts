@@ -31,7 +31,12 @@ test('the inventory of a lab with a real Cilium names a copy of its chart', () =
   writeFileSync(path, 'a chart')
   const capabilities = { ciliumAgent: ['NET_ADMIN', 'SYS_RESOURCE'] }
   const written = (sysResource: boolean, imported: string[] = []) => {
-    const chart = { path, version: '1.18.6', capabilities, digests }
+    const chart = {
+      path,
+      version: '1.18.6',
+      capabilities,
+      images: Object.values(digests).map((digest) => ({ digest })),
+    }
     writeInventory(dir, 'lab', planNodes(1, 0), ciliumFrom(dir, chart, { sysResource, imported }))
     return loadInventory(join(dir, 'inventory.yaml'), { checkFiles: false }).cilium
   }

@@ -6,8 +6,10 @@ import { z } from 'zod'
 import { contentOf, type Get, parseAnswer } from '../../access/web.ts'
 import { InputError, messageOf } from '../../base/errors.ts'
 import { mustRun } from '../../base/program.ts'
+import { ciliumImages } from '../../cluster/values/images.ts'
+import { packedChart } from '../../inventory/load.ts'
 import { asFileName, type Downloads, downloadFile } from './file.ts'
-import type { Image } from './image.ts'
+import { type Image, parseImage } from './image.ts'
 
 /** The list of a Helm repository (helm.sh/docs/topics/chart_repository). */
 const indexSchema = z.object({
@@ -48,47 +50,28 @@ export interface Chart {
   version: string
   /** Those that its agents' containers ask for by default, by container. */
   capabilities: Readonly<Record<string, readonly string[]>>
-  /** The digests by which it names the images of agent and operator. */
-  digests: { agent: string; operator: string }
+  /** Of its agent and its operator, in this order. */
+  images: readonly Image[]
 }
-
-const text = z.string().min(1)
-const image = z.object({ repository: text, tag: text, useDigest: z.boolean() })
-
-const pinned = ({ repository, tag, useDigest }: z.infer<typeof image>, digest: string): Image => ({
-  repository,
-  tag,
-  ...(useDigest ? { digest } : {}),
-})
 
 const aboutSchema = z.object({
   name: z.literal('cilium'),
   // It becomes part of a path.
   version: z.string().refine((version) => semver.valid(version) === version, 'a version with three numbers'),
 })
-const optional = z
-  .string()
-  .nullish()
-  .transform((value) => value ?? '')
 const valuesSchema = z.object({
-  image: image.extend({ digest: optional }),
-  operator: z.object({ image: image.extend({ suffix: optional, genericDigest: optional }) }),
-  securityContext: z.object({ capabilities: z.record(text, z.array(text)) }),
+  securityContext: z.object({ capabilities: z.record(z.string(), z.array(z.string())) }),
 })
 
 /** @throws InputError when the file is not a chart of Cilium */
-export async function readChart(path: string): Promise<Chart & { images: Image[] }> {
+export async function readChart(path: string): Promise<Chart> {
   const read = async (name: string): Promise<unknown> =>
     parse(await mustRun(['tar', '--extract', '--gzip', '--to-stdout', '--file', path, `cilium/${name}`]))
   try {
     const { version } = aboutSchema.parse(await read('Chart.yaml'))
-    const values = valuesSchema.parse(await read('values.yaml'))
-    const { suffix, genericDigest, ...operator } = values.operator.image
-    // As templates/cilium-operator/_helpers.tpl of the chart names it outside of clouds.
-    const generic = { ...operator, repository: `${operator.repository}-generic${suffix}` }
-    const images = [pinned(values.image, values.image.digest), pinned(generic, genericDigest)]
-    const digests = { agent: values.image.digest, operator: genericDigest }
-    return { path, version, capabilities: values.securityContext.capabilities, digests, images }
+    const { capabilities } = valuesSchema.parse(await read('values.yaml')).securityContext
+    const images = ciliumImages({ version, values: {}, chart: packedChart(path) }).map(parseImage)
+    return { path, version, capabilities, images }
   } catch (cause) {
     const why = cause instanceof z.ZodError ? z.prettifyError(cause) : messageOf(cause)
     throw new InputError(`${path} is not a packed chart of Cilium: ${why}`, {}, cause)

@@ -48,11 +48,9 @@ export async function downloadK3s(wanted: Wanted, folder: string, progress: Prog
     const downloads: Downloads = { web, folder, architecture, progress }
     const { binary, archive } = await downloadRelease(downloads, await versionOf(web, release))
     const { chart, version } = cilium
-    const { images, ...packed } = await readChart(
-      'path' in chart ? chart.path : await downloadChart(downloads, chart.repo, version),
-    )
+    const packed = await readChart('path' in chart ? chart.path : await downloadChart(downloads, chart.repo, version))
     const archives = [archive]
-    for (const image of images) archives.push(await downloadImage(downloads, image))
+    for (const image of packed.images) archives.push(await downloadImage(downloads, image))
     return { binary, archives, chart: packed }
   } catch (error) {
     if (error instanceof MigrateError) {

@@ -17,6 +17,12 @@ export interface Image {
   digest?: string
 }
 
+export function parseImage(name: string): Image {
+  const [, repository = '', tag, digest] = /^(.+?)(?::([^:/@]+))?(?:@(.+))?$/.exec(name) ?? []
+  // An archive names its image by a tag.
+  return { repository, tag: tag ?? digest?.slice(-12) ?? 'latest', ...(digest && { digest }) }
+}
+
 const digest = z.string().regex(/^sha256:[0-9a-f]{64}$/)
 const blob = z.object({ digest })
 const platform = z

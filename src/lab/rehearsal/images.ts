@@ -5,7 +5,7 @@ import { FailedError } from '../../base/errors.ts'
 import { imagesPresent } from '../../cluster/pods/images-present.ts'
 import { imageName } from '../../cluster/values/chart-facts.ts'
 import type { PlannedStep } from '../../engine/model.ts'
-import type { Image } from '../download/image.ts'
+import { type Image, parseImage } from '../download/image.ts'
 import type { Lab } from '../lab.ts'
 
 export interface ImageSource {
@@ -26,12 +26,6 @@ export function imagesToBring(steps: readonly Pick<PlannedStep, 'operation' | 't
       [...new Set(own.flatMap(({ change }) => changeSchema.parse(change).missing))],
     ]),
   )
-}
-
-function parseImage(name: string): Image {
-  const [, repository = '', tag, digest] = /^(.+?)(?::([^:/@]+))?(?:@(.+))?$/.exec(name) ?? []
-  // An archive names its image by a tag.
-  return { repository, tag: tag ?? digest?.slice(-12) ?? 'latest', ...(digest && { digest }) }
 }
 
 const byTag = ({ repository, tag }: Image): string => `${repository}:${tag}`
