@@ -29,6 +29,12 @@ const admit = (step: Pick<Change, 'title' | 'why' | 'targets' | 'risk'>): Change
   when: flannelRuns,
 })
 
+/** Once Cilium is installed, the label starts an agent. */
+function start(step: Pick<Change, 'title' | 'why' | 'targets'>): ChangeBody {
+  const risk = 'a Cilium agent that crashes could cut its node off the network'
+  return guardedAgents(admit({ ...step, risk }), () => 'taken-away')
+}
+
 const restOf = ({ canary, lifeboat }: Inventory, facts: Facts) =>
   all(facts).filter((name) => name !== canary && name !== lifeboat)
 
@@ -69,15 +75,11 @@ export const admissionSteps = {
   })),
 
   'cilium-on-the-rest': withTraits({ trace }, ({ inventory }) =>
-    guardedAgents(
-      admit({
-        title: `Start Cilium on the other nodes, but not on ${lifeboatText(inventory)}`,
-        why: `Cilium is healthy on ${inventory.canary}.`,
-        targets: (facts) => restOf(inventory, facts),
-        risk: 'a Cilium agent that crashes could cut its node off the network',
-      }),
-      () => 'taken-away',
-    ),
+    start({
+      title: `Start Cilium on the other nodes, but not on ${lifeboatText(inventory)}`,
+      why: `Cilium is healthy on ${inventory.canary}.`,
+      targets: (facts) => restOf(inventory, facts),
+    }),
   ),
 
   'rest-healthy': withOptions({ besideFlannel }, (given) => ({
@@ -87,15 +89,11 @@ export const admissionSteps = {
   })),
 
   'cilium-on-the-lifeboat': withTraits({ trace }, ({ inventory }) =>
-    guardedAgents(
-      admit({
-        title: `Start Cilium on ${lifeboatText(inventory)}`,
-        why: 'Cilium is healthy on all other nodes.',
-        targets: () => (hasCanary(inventory) ? [inventory.lifeboat] : []),
-        risk: 'a Cilium agent that crashes could cut its node off the network',
-      }),
-      () => 'taken-away',
-    ),
+    start({
+      title: `Start Cilium on ${lifeboatText(inventory)}`,
+      why: 'Cilium is healthy on all other nodes.',
+      targets: () => (hasCanary(inventory) ? [inventory.lifeboat] : []),
+    }),
   ),
 
   'cilium-carries-nothing': ({ inventory }) => healthy('every node', { inventory, besideFlannel: true }),

@@ -24,8 +24,8 @@ import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, type Check, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
 import { pathsOfValues } from '../../traffic/probes/node-paths.ts'
 import { portsOpen, tunnelOpenInWireguard } from '../preflight/network-checks.ts'
-import { checkedValues, isMoved, runAtEnd, runAtStart, whereIs, yourValues } from './as-run.ts'
-import { hasOwnValues, type ValueSet, valueSets } from './value-sets.ts'
+import { checkedValues, isMoved, runAtEnd, runAtStart, whereIs } from './as-run.ts'
+import { aboutOwnValues, hasOwnValues, type ValueSet, valueSets } from './value-sets.ts'
 
 /** Keys of the person's values that this chart has lost. One that the chart refuses is reported also without helm. */
 function retiredIn(context: PlanningContext, version: string): Problem[] {
@@ -250,11 +250,8 @@ function kindsServed(context: PlanningContext, sets: readonly ValueSet[]): Findi
 
 export const chartTakesValues: Rule = {
   checks: [chartCheck, keysCheck, crdsCheck],
-  about: ['installs-cilium', ...yourValues],
-  step: 'values-fit',
+  ...aboutOwnValues,
   reads: [],
-  when: hasOwnValues,
-  onlyAtStart: true,
   find(_now, run) {
     const sets = valueSets(run)
     const last = sets.at(-1)
@@ -273,11 +270,8 @@ export const chartTakesValues: Rule = {
 
 export const agentsTakeValues: Rule = {
   checks: [about('values-agents', "Cilium's agents work with your values")],
-  about: ['installs-cilium', ...yourValues],
-  step: 'values-fit',
+  ...aboutOwnValues,
   reads: [],
-  when: hasOwnValues,
-  onlyAtStart: true,
   find(_now, run, here) {
     // Until these are rewritten, it is not known what the rest means.
     const isUnclear = retiredIn(run, checkedValues(run, {}).version).some(
@@ -339,11 +333,9 @@ export const nodesTakeValues: Rule = {
     'proxy-unreachable:NAMESPACE/NAME':
       'pods lose what this policy of Cilium allows on layer 7 or by DNS name. A clusterwide policy has no namespace',
   },
-  about: ['installs-cilium', ...yourValues],
-  step: 'values-fit',
+  ...aboutOwnValues,
   reads: ['kube', 'k3s', 'unit', 'host', 'kernel', 'network', 'firewall', 'netfilter'],
   when: (run) => hasOwnValues(run) || (isMigrated(run.facts) && !run.preset),
-  onlyAtStart: true,
   find: (now, run, here) => [
     ...(hasOwnValues(run) ? brokenIn(run, valueSets(run), here, newOnNodes(run)) : []),
     ...(isMigrated(run.facts) ? newNeedsMet(run, now) : []),

@@ -17,12 +17,12 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, firstFew, orFine, readAgain } from '../../model/steps/finding.ts'
-import { whereIs, yourValues } from './as-run.ts'
+import { whereIs } from './as-run.ts'
 import { balancersCheck, balancersGetPorts } from './chart-balancers.ts'
 import { apiAddressOf } from './cold-start.ts'
 import { gatewayCheck, gatewayCrdsFit, gatewayCrdsOf } from './gateway-crds.ts'
 import { ownMasqueradeList } from './unmasqueraded.ts'
-import { hasOwnValues, type ValueSet, valueSets } from './value-sets.ts'
+import { aboutOwnValues, hasOwnValues, type ValueSet, valueSets } from './value-sets.ts'
 
 const referencesOf = (sets: readonly ValueSet[]): Reference[] =>
   onceEach(sets.flatMap(({ rendering }) => rendering?.references ?? []))
@@ -142,7 +142,7 @@ function portsFree(context: PlanningContext, sets: readonly ValueSet[], now: Fac
 
 export const chartFindsObjects: Rule = {
   checks: [objectsCheck, gatewayCheck],
-  about: ['installs-cilium', ...yourValues],
+  about: aboutOwnValues.about,
   step: 'values-fit',
   reads: ['needed'],
   when: hasOwnValues,
@@ -150,7 +150,7 @@ export const chartFindsObjects: Rule = {
     // The chart of a later stage may have created what an earlier one referred to.
     const sets =
       run.made.length === 0 ? valueSets(run) : run.effects.has('applies-your-values') ? valueSets(run).slice(-1) : []
-    return [...gatewayCrdsFit(run, sets, now), ...objectsThere(run, sets, now)]
+    return [gatewayCrdsFit(run, sets, now) ?? [], objectsThere(run, sets, now)].flat()
   },
   reason:
     "A Cilium agent does not start without a Secret or a ConfigMap that its pod refers to. Cilium's operator crashes, or starts no gateway, with other CRDs of the Gateway API than its release needs. The rule also looks up the namespaces, service accounts, claims, classes and issuers that the chart names. It only warns of an image pull Secret, of an Ingress's class or certificate, and of a cluster without any CRD of the Gateway API. It does not judge a Secret's content.",
@@ -164,11 +164,8 @@ export const chartFindsObjects: Rule = {
 
 export const chartFindsPorts: Rule = {
   checks: [portsCheck, balancersCheck],
-  about: ['installs-cilium', ...yourValues],
-  step: 'values-fit',
+  ...aboutOwnValues,
   reads: ['kube', 'k3s', 'unit', 'network'],
-  when: hasOwnValues,
-  onlyAtStart: true,
   find: (now, run) => [...portsFree(run, valueSets(run), now), ...balancersGetPorts(run, now)],
   reason:
     'A pod of the chart does not start where its host port is taken. ServiceLB serves a LoadBalancer Service with host ports, so two such Services cannot have the same port.',

@@ -22,7 +22,7 @@ import { about, firstFew, orFine } from '../../model/steps/finding.ts'
 import { apisToTry } from '../../traffic/probes/node-paths.ts'
 import { runAtEnd, whereIs, yourValues } from './as-run.ts'
 import { needOfCilium } from './in-cluster.ts'
-import { hasOwnValues, type ValueSet, valueSets } from './value-sets.ts'
+import { aboutOwnValues, hasOwnValues, type ValueSet, valueSets } from './value-sets.ts'
 
 const check = about('cold-start', 'Cilium starts after a power cut')
 const dead = 'After a power cut, no Cilium agent would start'
@@ -167,8 +167,7 @@ function apiAtEnd(context: PlanningContext, now: Facts): Finding[] {
 
 export const ciliumStartsCold: Rule = {
   checks: [check, apiCheck],
-  about: ['installs-cilium', ...yourValues],
-  step: 'values-fit',
+  ...aboutOwnValues,
   reads: (run) => [
     'kube',
     'k3s',
@@ -178,7 +177,6 @@ export const ciliumStartsCold: Rule = {
     ...(apisToTry(run.inventory.cilium).length > 0 ? (['paths'] as const) : []),
   ],
   when: (run) => (run.preset ? run.effects.has('serves-services') : hasOwnValues(run) || !hasMove(run)),
-  onlyAtStart: true,
   find: (now, run) => [
     ...(run.preset || hasOwnValues(run) ? startsCold(run, valueSets(run)) : []),
     ...(yourValues.some((one) => run.effects.has(one)) ? apiAtEnd(run, now) : []),

@@ -7,9 +7,9 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, namesOf } from '../../model/steps/finding.ts'
-import { isMoved, whereIs, yourValues } from './as-run.ts'
+import { isMoved, whereIs } from './as-run.ts'
 import { aloneCheck, fileSafeAlone } from './file-alone.ts'
-import { hasOwnValues, type ValueSet, valueSets } from './value-sets.ts'
+import { aboutOwnValues, type ValueSet, valueSets } from './value-sets.ts'
 
 const releaseCheck = about('values-release', 'your file describes the release that is installed')
 
@@ -87,11 +87,8 @@ export const fileDescribesRelease: Rule = {
     'image-release:VERSION':
       'a move installs an image of this release, although the chart and all checks are for another',
   },
-  about: ['installs-cilium', ...yourValues],
-  step: 'values-fit',
+  ...aboutOwnValues,
   reads: [],
-  when: hasOwnValues,
-  onlyAtStart: true,
   find(_now, run) {
     const last = valueSets(run).at(-1)
     if (last === undefined) return []

@@ -28,18 +28,16 @@ export function gatewayCrdsOf(sets: readonly ValueSet[]): ObjectRef[] {
 
 export const gatewayCheck = about('gateway-crds', "the Gateway API's CRDs fit this release of Cilium")
 
-export function gatewayCrdsFit(context: PlanningContext, sets: readonly ValueSet[], { needed }: Facts): Finding[] {
+export function gatewayCrdsFit(context: PlanningContext, sets: readonly ValueSet[], { needed }: Facts): Finding | null {
   const set = withGateways(sets)
-  if (set === undefined) return []
+  if (set === undefined) return null
   const [place, cilium] = [whereIs(context, 'gatewayAPI.enabled'), `Cilium ${minorOf(set.version)}`]
   const wanted = seriesOf(set.version)?.gatewayApi
   if (wanted === undefined)
-    return [
-      gatewayCheck.unsure(
-        `migrate does not know which Gateway API ${cilium} needs`,
-        `compare your CRDs with "Gateway API Support" in the documentation of ${cilium}`,
-      ),
-    ]
+    return gatewayCheck.unsure(
+      `migrate does not know which Gateway API ${cilium} needs`,
+      `compare your CRDs with "Gateway API Support" in the documentation of ${cilium}`,
+    )
   const crds = Object.entries({ ...wanted.required, ...wanted.optional }).map(([plural, version]) => {
     const answer = answerTo(needed, { object: crdOf(plural), entries: [] })
     const found = answer?.found
@@ -49,20 +47,16 @@ export function gatewayCrdsFit(context: PlanningContext, sets: readonly ValueSet
   if (crds.some(({ found }) => found === undefined)) {
     const detail = `${place}: the CRDs were not read. ${cilium} needs the Gateway API ${wanted.release}`
     // Plans that an earlier release saved must stay usable.
-    return [
-      crds.some(({ answer }) => answer === undefined)
-        ? gatewayCheck.unsure(detail, readAgain)
-        : gatewayCheck.unknown(detail, 'plan again'),
-    ]
+    return crds.some(({ answer }) => answer === undefined)
+      ? gatewayCheck.unsure(detail, readAgain)
+      : gatewayCheck.unknown(detail, 'plan again')
   }
   const install = `install the CRDs of the Gateway API ${wanted.release} before the run`
   if (crds.every(({ found }) => found === null))
-    return [
-      gatewayCheck.warns(
-        `${place}: gatewayAPI.enabled does nothing without the CRDs of the Gateway API`,
-        `${install}: Cilium's operator looks for them when it starts`,
-      ),
-    ]
+    return gatewayCheck.warns(
+      `${place}: gatewayAPI.enabled does nothing without the CRDs of the Gateway API`,
+      `${install}: Cilium's operator looks for them when it starts`,
+    )
 
   const owner = crds.find(({ found }) => found?.release)?.found?.release
   const orElse = `Or remove gatewayAPI.enabled${owner ? `. The Helm release ${owner} has installed the present CRDs, and may write them again` : ''}`
@@ -71,17 +65,13 @@ export function gatewayCrdsFit(context: PlanningContext, sets: readonly ValueSet
   // The operator only looks whether a CRD lists the version, and then fails to watch it (cilium#44920).
   const unserved = crds.filter(({ listed }) => listed?.served === false)
   if (lacking.length > 0)
-    return [
-      gatewayCheck.blocks(
-        `${place}: ${cilium} would start no gateway, because the cluster lacks ${named(lacking)}`,
-        `${install}. ${orElse}`,
-      ),
-    ]
-  if (unserved.length === 0) return [gatewayCheck.fine(`as ${cilium} needs them`)]
-  return [
-    gatewayCheck.blocks(
-      `${place}: the operator of ${cilium} would crash, because the cluster lists ${named(unserved)}, but does not serve it`,
-      `${install}, or take that CRD from a channel that serves this version, such as the experimental one. ${orElse}`,
-    ),
-  ]
+    return gatewayCheck.blocks(
+      `${place}: ${cilium} would start no gateway, because the cluster lacks ${named(lacking)}`,
+      `${install}. ${orElse}`,
+    )
+  if (unserved.length === 0) return gatewayCheck.fine(`as ${cilium} needs them`)
+  return gatewayCheck.blocks(
+    `${place}: the operator of ${cilium} would crash, because the cluster lists ${named(unserved)}, but does not serve it`,
+    `${install}, or take that CRD from a channel that serves this version, such as the experimental one. ${orElse}`,
+  )
 }

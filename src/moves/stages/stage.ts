@@ -1,4 +1,4 @@
-/** What a stage is. hubble.ts is the smallest one, and stages.ts has their order. */
+/** What a stage is. features.ts has the smallest ones, and stages.ts has their order. */
 
 import { z } from 'zod'
 import { isNative } from '../../cluster/values/ends.ts'

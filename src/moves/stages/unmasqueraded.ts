@@ -18,8 +18,8 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { about, type Check, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
-import { isMoved, runAtEnd, runAtStart, whereIs, yourValues } from './as-run.ts'
-import { hasOwnValues, valueSets } from './value-sets.ts'
+import { isMoved, runAtEnd, runAtStart, whereIs } from './as-run.ts'
+import { aboutOwnValues, valueSets } from './value-sets.ts'
 
 /** A key that ends masquerading for some ranges. */
 interface Exemption {
@@ -155,11 +155,8 @@ function networksUnmasqueraded(context: PlanningContext, check: Check): Finding[
 export const masqueradingKept: Rule = {
   checks: [about('masquerading-kept', "networks outside the cluster go on seeing the nodes' addresses")],
   accepts: { 'unmasqueraded:NETWORK': "this network sees the pods' own addresses, and needs a route to them" },
-  about: ['installs-cilium', ...yourValues],
-  step: 'values-fit',
+  ...aboutOwnValues,
   reads: [],
-  when: hasOwnValues,
-  onlyAtStart: true,
   find: (_now, run, here) => networksUnmasqueraded(run, here),
   reason:
     "Cilium does not masquerade packets to the range for native routing, or to those that the ip-masq-agent spares. Machines there can answer only if they have a route to the pods, and nothing on the nodes shows whether they do. The range counts with a tunnel too, and the often copied `10.0.0.0/8` covers many LANs. `ipMasqAgent` without a configuration spares all private ranges, and `enableIPv4Masquerade: false` spares everything. The rule compares these with the nodes' networks and the recorded flows.",

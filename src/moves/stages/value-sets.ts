@@ -5,8 +5,9 @@ import { valuesAfterMove } from '../../cluster/values/ordinary.ts'
 import { busyboxOfLink } from '../../cluster/values/portmap-link.ts'
 import { type CiliumStage, ciliumValues } from '../../cluster/values/values.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { type CheckedValues, checkedValues, isMoved } from './as-run.ts'
+import { type CheckedValues, checkedValues, isMoved, yourValues } from './as-run.ts'
 import { withOwnRestart } from './stage.ts'
 import { stagesOf } from './stages.ts'
 
@@ -17,6 +18,14 @@ export interface ValueSet extends CheckedValues {
 
 export const hasOwnValues = ({ inventory: { cilium }, preset }: PlanningContext): boolean =>
   preset === undefined && (cilium.wanted !== undefined || Object.keys(cilium.values).length > 0)
+
+/** What the rules that judge these sets have in common. */
+export const aboutOwnValues = {
+  about: ['installs-cilium', ...yourValues],
+  step: 'values-fit',
+  when: hasOwnValues,
+  onlyAtStart: true,
+} satisfies Partial<Rule>
 
 const stagesOfMove = (cilium: CiliumSettings): CiliumStage[] =>
   cilium.move.kind === 'in-place'
