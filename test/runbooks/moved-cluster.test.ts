@@ -24,7 +24,7 @@ function moved(installation = {}, values = {}) {
   const { chart } = facts.kube.cilium
   chart.values = yamlText({ ...parseYaml(chart.values), ...values })
   const release = { version: '1.20.0', values: chart.values }
-  const plain = { error: null, hasChartConfig: false, manager: null, policies: [], decision: null }
+  const plain = { error: null, manager: null, policies: [], decision: null }
   facts.installation = { ...plain, declared: release, deployed: release, agentVersion: '1.20.0', ...installation }
   return facts
 }
@@ -169,7 +169,7 @@ test('without the API, the state is not known, and nothing is called done', asyn
 /** helm has installed `values` over those of the HelmChart object. A HelmChartConfig sets `paths`. */
 function configured(values, paths = differences({}, values), failurePolicy = 'abort', own = {}) {
   const { deployed } = moved({}, { ...own, ...values }).installation
-  return moved({ deployed, hasChartConfig: true, chartConfig: { failurePolicy, paths } }, own)
+  return moved({ deployed, chartConfig: { failurePolicy, paths } }, own)
 }
 const debug = { debug: { enabled: true } }
 const noMetrics = { prometheus: { enabled: false } }

@@ -1,5 +1,4 @@
-import type { RoutingMode } from '../../cluster/cilium/health.ts'
-import { agentsProblem, routingProblem } from '../../cluster/cilium/health.ts'
+import { agentsProblem, type RoutingMode, routingProblem } from '../../cluster/cilium/health.ts'
 import type { Operation, TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
@@ -46,7 +45,12 @@ export const ciliumAgentsRestarted: Operation<Facts, World, AgentsWanted, Restar
     summary: `restart all ${agents.length} agents at once, ${mode === 'native' ? 'with native routing' : `with a tunnel on UDP port ${tunnelPort}`}`,
   }),
   apply: (world, _target, { agents }) => deleteAgents(world, agents),
-  verify: (world, _target, change, task) => agentsReplaced(world, change, task),
+  verify: (world, _target, { mode, tunnelPort, agents: old }, task) =>
+    waitForAgents(world, task, "Cilium's agents", ['kube', 'network'], (facts) => {
+      const left = facts.kube.cilium.agents.filter(({ name }) => old.includes(name))
+      if (left.length > 0) return `${left.length} of ${old.length} old agents still run`
+      return agentsProblem(facts) ?? routingProblem(facts, mode, tunnelPort)
+    }),
   undo: { notNeeded: 'the rollback restarts the agents later, after it has restored the old values (agents-way-back)' },
 }
 
@@ -54,18 +58,6 @@ export const ciliumAgentsRestarted: Operation<Facts, World, AgentsWanted, Restar
 export async function deleteAgents(world: World, names: readonly string[]): Promise<void> {
   await Promise.all(names.map((name) => world.kube.delete({ apiVersion: 'v1', kind: 'Pod' }, name, 'kube-system')))
 }
-
-/** Waits until the old agents are gone, new ones are ready, and every node routes in the new mode. */
-const agentsReplaced = (
-  world: World,
-  { mode, tunnelPort, agents: old }: RestartChange,
-  task: TaskContext,
-): Promise<void> =>
-  waitForAgents(world, task, "Cilium's agents", ['kube', 'network'], (facts) => {
-    const left = facts.kube.cilium.agents.filter(({ name }) => old.includes(name))
-    if (left.length > 0) return `${left.length} of ${old.length} old agents still run`
-    return agentsProblem(facts) ?? routingProblem(facts, mode, tunnelPort)
-  })
 
 /** An agent reads its settings, and the CiliumNodeConfig, only when its pod is created. */
 export async function recreateAgents(
@@ -92,6 +84,3 @@ export async function recreateAgents(
   }
   await waitForAgents(world, task, `a new agent on ${firstFew(nodes)}`, ['kube'], problem, nodes)
 }
-
-export const recreateAgent = (world: World, node: string, task: TaskContext): Promise<void> =>
-  recreateAgents(world, [node], task)

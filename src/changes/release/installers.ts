@@ -205,7 +205,8 @@ function chartObject(world: World): ChartInstaller {
         }
         idleSinceMs ??= clock.nowMs()
         if (clock.nowMs() - idleSinceMs >= remindAfterMs) {
-          await remindHelmController(world)
+          const annotations = { 'cni-migrate.io/uninstalled': new Date(clock.nowMs()).toISOString() }
+          await patchIfThere(kube, { metadata: { annotations } })
           idleSinceMs = clock.nowMs()
         }
         return 'helm has uninstalled Cilium'
@@ -215,18 +216,10 @@ function chartObject(world: World): ChartInstaller {
 }
 
 /**
- * K3s' helm controller needs 3 s to delete the object. If the object changes meanwhile, it uninstalls the release again.
+ * K3s' helm controller looks at its Job less and less often: up to two minutes pass between two looks. It looks at once when the
+ * object changes. But it needs 3 s to delete the object, and uninstalls the release again if the object changes meanwhile.
  */
 const remindAfterMs = 8_000
-
-/**
- * K3s' helm controller looks at its Job less and less often: up to two minutes pass between two looks.
- * It looks at once when the object changes.
- */
-async function remindHelmController({ kube, clock }: World): Promise<void> {
-  const annotations = { 'cni-migrate.io/uninstalled': new Date(clock.nowMs()).toISOString() }
-  await patchIfThere(kube, { metadata: { annotations } })
-}
 
 /** For a merge patch: K3s would go on asking a repository that stays beside a chart's content. */
 const noSource = { chart: null, repo: null, version: null, chartContent: null }

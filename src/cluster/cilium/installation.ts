@@ -19,7 +19,6 @@ export const installationSchema = z.object({
   declared: release.nullable(),
   /** What helm has applied last, for K3s or for anybody else. */
   deployed: release.nullable(),
-  hasChartConfig: z.boolean(),
   /** Absent: there is none, or these facts are from before 0.23. */
   chartConfig: chartConfigSchema.exactOptional(),
   /** The tag of the agents' image, if it is a version. */
@@ -77,7 +76,6 @@ async function read(api: KubeApi): Promise<Installation> {
     error: null,
     declared: helmChart ? declaredBy(helmChart) : deployed,
     deployed,
-    hasChartConfig: chartConfig !== null,
     ...(chartConfig && { chartConfig }),
     agentVersion: agentVersionOf(daemonSet),
     manager: managers.find(({ kind }) => kind !== 'Helm') ?? null,
@@ -96,6 +94,6 @@ export async function readInstallation(api: KubeApi): Promise<Installation> {
   } catch (error) {
     if (!(error instanceof MigrateError)) throw error
     const nothing = { declared: null, deployed: null, agentVersion: null, manager: null, decision: null }
-    return { error: error.message, ...nothing, hasChartConfig: false, policies: [] }
+    return { error: error.message, ...nothing, policies: [] }
   }
 }

@@ -7,7 +7,7 @@ import { mustRun, script } from '../../access/ssh/run.ts'
 import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { flannelAbsent } from '../../changes/cleanup/flannel.ts'
-import { recreateAgent } from '../../changes/release/agents-restarted.ts'
+import { recreateAgents } from '../../changes/release/agents-restarted.ts'
 import { hasCiliumPods, hasStrayPods } from '../../cluster/cilium/carried-pods.ts'
 import { routingProblem } from '../../cluster/cilium/health.ts'
 import { runsFlannel } from '../../cluster/k3s/facts.ts'
@@ -149,7 +149,7 @@ export const standingByWithoutFlannel: typeof standingBy = {
       await standDown(world, target, leaving(layout, 'cilium'))
       const left = flannelAbsent.diff(await world.look(['network', 'cni'], [target]), target, undefined)
       if (left !== null) await flannelAbsent.apply(world, target, { links: left.links, paths: [] }, task)
-      await recreateAgent(world, target, task)
+      await recreateAgents(world, [target], task)
     },
   },
 }

@@ -2,7 +2,7 @@ import { dirname } from 'node:path'
 import { z } from 'zod'
 import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
-import { recreateAgent } from '../../changes/release/agents-restarted.ts'
+import { recreateAgents } from '../../changes/release/agents-restarted.ts'
 import { hasLabels, labelRemoval, labelsOf, onCiliumLabel, withLabels } from '../../cluster/cilium/labels.ts'
 import { conflistName, withCniFile } from '../../cluster/host/cni-files.ts'
 import type { Operation } from '../../engine/model.ts'
@@ -53,7 +53,7 @@ export const nodeOnCilium: Operation<Facts, World, undefined, NodeOnCilium> = {
   }),
   async apply(world, target, _change, task) {
     await world.kube.patch(node, target, undefined, { metadata: { labels: onCiliumLabel } })
-    await recreateAgent(world, target, task)
+    await recreateAgents(world, [target], task)
   },
   verify: (world, target, { confDir }, task) =>
     waitFor(world, task, `Cilium's CNI configuration on ${target}`, async () =>
@@ -66,7 +66,7 @@ export const nodeOnCilium: Operation<Facts, World, undefined, NodeOnCilium> = {
       await world.kube.patch(node, target, undefined, { metadata: { labels: labelRemoval(onCiliumLabel) } })
       // An agent that a guard keeps stopped could cut the node off again.
       const { nodes } = await world.look(['guards'], [target])
-      if (nodes[target]?.guards?.holdsAgent !== true) await recreateAgent(world, target, task)
+      if (nodes[target]?.guards?.holdsAgent !== true) await recreateAgents(world, [target], task)
       const command = script('give-cni-back', giveBackScript, [confDir, conflistName, ...strangers])
       await mustWrite(world.nodes.get(target), command, 30_000)
     },

@@ -5,7 +5,7 @@ import { isEnvoy, isOperator } from '../../changes/release/start-watch.ts'
 import { ciliumValuesSet } from '../../changes/release/values-set.ts'
 import { k3sProblem } from '../../cluster/k3s/cluster-health.ts'
 import { changesRead } from '../../cluster/values/ignored-keys.ts'
-import type { AboutFailure, FailedCanary } from '../../engine/failure-model.ts'
+import type { AboutFailure } from '../../engine/failure-model.ts'
 import type { Plan } from '../../engine/model.ts'
 import { rollbackTowards } from '../../engine/next-commands.ts'
 import { isInForce, notUndone, type RunState } from '../../engine/state.ts'
@@ -30,23 +30,14 @@ export function stageAtRest(plan: Plan, state: RunState): string | undefined {
   return steps.slice(at + 1).some(({ stepId }) => changedBy(state, stepId).length > 0) ? undefined : steps[at]?.stepId
 }
 
-/** A stage in which a step has failed. */
-interface FailedStage {
-  id: string
-  /** The stage before it. null: there is none. */
-  to: string | null
-  stepId: string
-  /** The steps of its trial: they restart the operator, restart the first wave, and check that wave. */
-  trial: Record<'operator' | 'agents' | 'check', string | undefined>
-  /** The nodes whose agents have got its values. */
-  restarted: readonly string[]
-}
+/** The steps of a stage's trial: they restart the operator, restart the first wave, and check that wave. */
+type Trial = Record<'operator' | 'agents' | 'check', string | undefined>
 
 /**
  * Whether the values may be to blame for the failure of a step of the stage's trial, and a rollback can work. A lost connection
  * needs only a resume, and a sick K3s needs a person.
  */
-function isOfValues({ trial, stepId, restarted }: FailedStage, { notes }: RunState, facts: Facts): boolean {
+function isOfValues(stepId: string, trial: Trial, restarted: string[], { notes }: RunState, facts: Facts): boolean {
   if (k3sProblem(facts) !== null) return false
   const { pods, cilium } = facts.kube
   if (stepId === trial.operator) return !pods.some((pod) => isOperator(pod) && pod.ready && !pod.terminating)
@@ -58,14 +49,12 @@ function isOfValues({ trial, stepId, restarted }: FailedStage, { notes }: RunSta
   return wasCutOff || restarted.some(isDown)
 }
 
-function canaryOf({ id, trial, to, restarted }: FailedStage, others: readonly string[]): FailedCanary {
+function canaryWords(id: string, to: string | null, restarted: string[], others: string[]) {
   const who = restarted.length === 0 ? "Cilium's operator" : firstFew(restarted)
   const isOne = restarted.length <= 1
   const [its, gets, has] = isOne ? ['its', 'gets', 'It has'] : ['their', 'get', 'They have']
   const otherwise = to === null ? 'run it again' : 'run: migrate resume'
   return {
-    to,
-    checkId: trial.check ?? '',
     cause: `the values of the stage ${id} have failed on ${who}`,
     question: `Give ${who} ${its} former values back?`,
     announcement: `the stage ${id} has failed, so ${who} ${gets} ${its} former values back`,
@@ -100,18 +89,19 @@ export function aboutFailedStage(
   const trial = { operator, agents: waves[0], check: check?.stepId }
   const restarted = waves.flatMap((one) => changedBy(state, one))
   const others = inventory.nodes.map(({ name }) => name).filter((name) => !restarted.includes(name))
-  const failed = { id, to: stages[at - 1]?.id ?? null, stepId, trial, restarted }
+  const to = stages[at - 1]?.id ?? null
   return {
     change: `The stage ${id} changes these Helm values: ${firstFew(changesRead(context, stage.before, stage.values), mostKeys)}`,
     inForce:
       restarted.length === 0
         ? 'It has restarted no Cilium agent'
         : `It has restarted Cilium's agent on ${others.length === 0 ? 'every node' : `${firstFew(restarted)}, and not on ${firstFew(others)}`}`,
-    instead: `If your values are the cause, undo this stage: ${rollbackTowards(failed.to)}. Then correct them, and run: migrate run`,
+    instead: `If your values are the cause, undo this stage: ${rollbackTowards(to)}. Then correct them, and run: migrate run`,
     async failedCanary() {
       if (!Object.values(trial).includes(stepId)) return null
       const facts = await look(['kube', 'etcd', 'unit']).catch(nullIfFailed)
-      return facts && isOfValues(failed, state, facts) ? canaryOf(failed, others) : null
+      if (!facts || !isOfValues(stepId, trial, restarted, state, facts)) return null
+      return { to, checkId: trial.check ?? '', ...canaryWords(id, to, restarted, others) }
     },
   }
 }

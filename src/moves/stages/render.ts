@@ -75,7 +75,11 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
       // The stages depend on the chart's keys and defaults. A chart file tells them also without helm.
       read = { ...known, ...(keys && { keys: keysOnTheWay(context, keys, marks) }) }
       const sets = valueSets({ ...context, facts: { ...facts, chart: { ...read, problems: [] } } })
-      const renderings = await rendered(helm, args, packed, sets, sets.map(textOf), { keys, edits })
+      const texts = sets.map(textOf)
+      const answers = await answersOf(helm, args, packed, texts)
+      const renderings = Object.fromEntries(
+        answers.map((one, at) => [sets[at]?.digest, renderingOf(one, sets[at]?.values, texts[at] ?? '', keys, edits)]),
+      )
       return { ...facts, chart: { ...read, problems: [], renderings, renderedOn: helm.where } }
     } catch (error) {
       if (!(error instanceof MigrateError)) throw error
@@ -86,8 +90,10 @@ export async function withRenderings(facts: Facts, inventory: Inventory, cluster
   return { ...facts, chart: { ...read, problems } }
 }
 
+type Edits = Record<string, string | undefined>
+
 /** What was set by hand in cilium-config. The facts hide most of its values, so only the API has them. */
-async function configEdits({ kube: { cilium } }: Facts, kube: KubeApi | undefined): Promise<Known['edits']> {
+async function configEdits({ kube: { cilium } }: Facts, kube: KubeApi | undefined): Promise<Edits> {
   const { config, editedKeys = [] } = cilium
   const isHidden = editedKeys.some((key) => config?.[key] === hidden)
   const real = isHidden && (await kube?.get({ apiVersion: 'v1', kind: 'ConfigMap' }, 'cilium-config', 'kube-system'))
@@ -129,30 +135,21 @@ async function packedChart(chart: ChartSource, version: string, helm: Helm): Pro
   return packed
 }
 
-interface Known {
-  keys: ChartKeys | undefined
-  /** What was set by hand in cilium-config. */
-  edits: Readonly<Record<string, string | undefined>>
-}
-
-async function rendered(
-  helm: Helm,
-  args: readonly string[],
-  packed: Uint8Array,
-  sets: readonly ValueSet[],
-  values: readonly string[],
-  known: Known,
-): Promise<ChartFacts['renderings']> {
+async function answersOf(helm: Helm, args: string[], packed: Uint8Array, values: string[]): Promise<Ended[]> {
   const answers = await helm.each(args, packed, values)
   // A helm that fails without any values, because it is too old or the file is no chart, has not judged these.
   const [plain] = answers.some(({ code }) => code === 0) ? [] : await helm.each(args, packed, ['{}'])
   if (plain !== undefined && plain.code !== 0) throw new FailedError(wordsOf(plain))
-  return Object.fromEntries(
-    answers.map((answer, at) => [sets[at]?.digest, renderingOf(answer, sets[at]?.values, values[at] ?? '', known)]),
-  )
+  return answers
 }
 
-function renderingOf(answer: Ended, masked: unknown, real: string, { keys, edits }: Known): Rendering {
+function renderingOf(
+  answer: Ended,
+  masked: unknown,
+  real: string,
+  keys: ChartKeys | undefined,
+  edits: Edits,
+): Rendering {
   if (answer.code > 1) throw new FailedError(`helm exited with ${answer.code}`)
   const { agent, references, ports, ...manifests } = readManifests(answer.stdout, edits)
   const values = parsedYaml(real)
