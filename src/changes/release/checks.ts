@@ -35,16 +35,13 @@ export function installerReady(facts: Facts, install: InstalledBy): Finding[] {
 
 const noForeign = about('cilium-foreign', 'no other Cilium is installed')
 
-export function noOtherCilium(facts: Facts): Finding[] {
-  return [
-    facts.kube.cilium.chart === null || isInstalledByRun(facts)
-      ? noForeign.fine('yes')
-      : noForeign.blocks(
-          'a Cilium is installed that did not come from migrate. The move would replace all its values',
-          'copy the values that you need to cilium.values in the inventory, then uninstall that Cilium. If its agents crash: migrate plan --runbook cilium-crashloop-recovery',
-        ),
-  ]
-}
+export const noOtherCilium = (facts: Facts): Finding =>
+  facts.kube.cilium.chart === null || isInstalledByRun(facts)
+    ? noForeign.fine('yes')
+    : noForeign.blocks(
+        'a Cilium is installed that did not come from migrate. The move would replace all its values',
+        'copy the values that you need to cilium.values in the inventory, then uninstall that Cilium. If its agents crash: migrate plan --runbook cilium-crashloop-recovery',
+      )
 
 const controllerRuns = about('helm-controller', "K3s' helm controller runs")
 
@@ -154,42 +151,32 @@ function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
       ...installerReady(facts, install),
       uninstallable.fine(`by ${chart.by}`),
     ]
-  if (!daemonSet) return [uninstallable.fine('Cilium is already uninstalled')]
-  return [
-    uninstallable.blocks(
-      `Cilium's DaemonSet exists, but ${noRelease}`,
-      'uninstall Cilium with the tool that installed it, then plan again',
-    ),
-  ]
+  const problem = daemonSet && `Cilium's DaemonSet exists, but ${noRelease}`
+  const fix = 'uninstall Cilium with the tool that installed it, then plan again'
+  return [uninstallable.blocksIf(problem, fix, 'Cilium is already uninstalled')]
 }
 
 const withKubernetes = about('cilium-kubernetes-version', 'this release of Cilium is tested with this Kubernetes')
 
-export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding[] {
-  const { version } = cilium
+export function kubernetesTested(facts: Facts, { version }: CiliumSettings): Finding {
   const { kube } = facts
-  const kubernetes = semver.coerce(kube.version)
   const tested = seriesOf(version)?.kubernetes
   const tryIt = 'first test this combination on a practice cluster: migrate lab up --k3s like -i INVENTORY'
   const understood = agentsUnderstood(version)
-  if (understood.level !== 'fine') return [understood]
-  if (kubernetes === null || tested === undefined)
-    return [
-      withKubernetes.unsure('migrate does not know which Kubernetes versions Cilium tests this release with', tryIt),
-    ]
+  if (understood.level !== 'fine') return understood
+  if (semver.coerce(kube.version) === null || tested === undefined)
+    return withKubernetes.unsure(
+      'migrate does not know which Kubernetes versions Cilium tests this release with',
+      tryIt,
+    )
   const [first, last] = tested
   const range = `1.${first} to 1.${last}`
-  if (testsKubernetes(version, kube.version)) return [withKubernetes.fine(range)]
+  if (testsKubernetes(version, kube.version)) return withKubernetes.fine(range)
   const best = bestRelease(versionsOf(facts))
-  const other = testsKubernetes(best, kube.version)
-    ? `set cilium.version in the inventory to ${best}, or ${tryIt}`
-    : tryIt
-  return [
-    withKubernetes.warns(
-      `Cilium tests this release with Kubernetes ${range}, and the cluster runs ${kube.version}`,
-      other,
-    ),
-  ]
+  return withKubernetes.warns(
+    `Cilium tests this release with Kubernetes ${range}, and the cluster runs ${kube.version}`,
+    testsKubernetes(best, kube.version) ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt,
+  )
 }
 
 export const releaseSupported: Rule = {
@@ -213,10 +200,10 @@ export const noCiliumYet: Rule = {
   reads: ['kube', 'unit', 'k3s'],
   onlyAtStart: true,
   find: (now) => [
-    ...noOtherCilium(now),
+    noOtherCilium(now),
     ...(backendOf(now) === 'host-gw'
       ? []
-      : routedByTunnel(now, "the move would switch Cilium's agents back to a tunnel one by one")),
+      : [routedByTunnel(now, "the move would switch Cilium's agents back to a tunnel one by one")]),
   ],
   reason: 'A move sets all values of the release, so it would replace those of a Cilium that is installed already.',
   remedy: 'Copy the values that you need to `cilium.values`, and uninstall that Cilium.',
@@ -270,7 +257,7 @@ export const ciliumCanBeRemoved: Rule = {
   reads: ['kube', 'operator', 'installation', 'obstacles', 'unit', 'k3s', 'handover', 'manifests'],
   find: (now, { inventory }) => [
     ...ciliumRemovable(now, inventory.cilium.install),
-    ...routedByTunnel(now, "migrate can't tell the routes that Cilium leaves behind from your own routes"),
+    routedByTunnel(now, "migrate can't tell the routes that Cilium leaves behind from your own routes"),
   ],
   reason:
     'Only the tool that installed Cilium can uninstall it, and a tool that manages it would bring it back. The routes of native routing look like your own.',

@@ -25,31 +25,24 @@ interface Workload {
   /** What its keys begin with. */
   prefix: string
   pod: string
-  isUsed: (values: Values) => boolean
+  /** Absent: always. */
+  isUsed?: (values: Values) => boolean
   onEveryNode?: true
   /** The chart's default. */
-  tolerates: Tolerations
+  tolerates?: Tolerations
 }
 
 const [controlPlane, master] = ['node-role.kubernetes.io/control-plane', 'node-role.kubernetes.io/master']
 const everything = [{ operator: 'Exists' }]
+const serverTaints = [controlPlane, master].map((key) => ({ key, operator: 'Exists' }))
+const ifOn = (path: string) => (values: Values) => isOn(values, path)
 const workloads: readonly Workload[] = [
-  { prefix: '', pod: 'agent', isUsed: () => true, onEveryNode: true, tolerates: everything },
+  { prefix: '', pod: 'agent', onEveryNode: true, tolerates: everything },
   { prefix: 'envoy.', pod: 'Envoy', isUsed: hasEnvoyPods, tolerates: everything },
-  {
-    prefix: 'operator.',
-    pod: 'operator',
-    isUsed: () => true,
-    tolerates: [controlPlane, master].map((key) => ({ key, operator: 'Exists' })),
-  },
-  { prefix: 'hubble.relay.', pod: 'relay', isUsed: (values) => isOn(values, 'hubble.relay.enabled'), tolerates: [] },
-  { prefix: 'hubble.ui.', pod: 'UI', isUsed: (values) => isOn(values, 'hubble.ui.enabled'), tolerates: [] },
-  {
-    prefix: 'clustermesh.apiserver.',
-    pod: 'API server for the mesh',
-    isUsed: (values) => isOn(values, 'clustermesh.useAPIServer'),
-    tolerates: [],
-  },
+  { prefix: 'operator.', pod: 'operator', tolerates: serverTaints },
+  { prefix: 'hubble.relay.', pod: 'relay', isUsed: ifOn('hubble.relay.enabled') },
+  { prefix: 'hubble.ui.', pod: 'UI', isUsed: ifOn('hubble.ui.enabled') },
+  { prefix: 'clustermesh.apiserver.', pod: 'API server for the mesh', isUsed: ifOn('clustermesh.useAPIServer') },
 ]
 
 function holds({ operator, values }: Requirement, value: string | undefined): boolean {
@@ -79,7 +72,7 @@ interface Filter {
   instead: string
 }
 
-function filtersOf({ prefix, tolerates }: Workload, values: Values, nodes: readonly Node[]): Filter[] {
+function filtersOf({ prefix, tolerates = [] }: Workload, values: Values, nodes: readonly Node[]): Filter[] {
   const at = (path: string) => valueAt(values, prefix + path)
   // A null deletes a label of the chart's default.
   const wanted = Object.entries(labels.safeParse(at('nodeSelector')).data ?? {}).filter(([, value]) => value !== null)
@@ -129,7 +122,7 @@ function withoutEnvoy(facts: Facts, values: Values, nodes: string[], path: strin
 export function placementProblems(facts: Facts, values: Values): Problem[] {
   const { nodes } = facts.kube
   return workloads
-    .filter(({ isUsed }) => nodes.length > 0 && isUsed(values))
+    .filter(({ isUsed }) => nodes.length > 0 && (isUsed?.(values) ?? true))
     .flatMap((workload): Problem[] => {
       let left = nodes
       const harms: Problem[] = []

@@ -7,15 +7,13 @@ const ciliumAgents = about('cilium-agents', 'every node has a Cilium agent')
 const ciliumHealthy = about('cilium-healthy', 'Cilium is healthy where it runs')
 
 /** Whether Cilium's DaemonSet covers every node. A node without an agent would keep its old routes. */
-export function agentsEverywhere({ kube, nodes }: Facts): Finding[] {
+export function agentsEverywhere({ kube, nodes }: Facts): Finding {
   const [desired, wanted] = [kube.cilium.daemonSet?.desired ?? 0, Object.keys(nodes).length]
-  if (desired >= wanted) return [ciliumAgents.fine(`${desired} agents`)]
-  return [
-    ciliumAgents.blocks(
-      `Cilium's DaemonSet has agents on ${desired} of ${wanted} nodes`,
-      "find the node without a Cilium agent: kubectl -n kube-system get pods -o wide -l k8s-app=cilium. Then correct the DaemonSet's nodeSelector or tolerations",
-    ),
-  ]
+  if (desired >= wanted) return ciliumAgents.fine(`${desired} agents`)
+  return ciliumAgents.blocks(
+    `Cilium's DaemonSet has agents on ${desired} of ${wanted} nodes`,
+    "find the node without a Cilium agent: kubectl -n kube-system get pods -o wide -l k8s-app=cilium. Then correct the DaemonSet's nodeSelector or tolerations",
+  )
 }
 
 export const readAgentLog = "read the agents' log: kubectl -n kube-system logs -l k8s-app=cilium --prefix --tail=100"

@@ -14,7 +14,7 @@ import { networkOf } from './kept-range.ts'
 
 const ciliumRoutes = about('cilium-routes', "every node has routes to the other nodes' pods")
 const ciliumTunnel = about('cilium-tunnel', "Cilium's tunnel is up on every node")
-const noPodOnCiliumCheck = about('no-pod-on-cilium', 'no pod is on Cilium yet')
+const noPodYet = about('no-pod-on-cilium', 'no pod is on Cilium yet')
 const podsOnCiliumCheck = about('pods-on-cilium', 'every pod is on Cilium')
 
 export type Network = 'cilium' | 'flannel'
@@ -124,12 +124,11 @@ function nodesConnected(facts: Facts, tunnelPort: number): Finding {
  * that never starts can have any address.
  */
 export function noPodOnCilium(facts: Facts, move: Move): Finding[] {
-  const here = noPodOnCiliumCheck
   const nodes = Object.values(facts.nodes)
   const silent = nodes.filter(({ sandboxes }) => sandboxes === null)
   if (silent.length > 0)
     return [
-      here.unknown(
+      noPodYet.unknown(
         `containerd does not answer on ${firstFew(silent.map(({ name }) => name))}`,
         "read K3s' log there: journalctl -u 'k3s*'",
       ),
@@ -138,8 +137,8 @@ export function noPodOnCilium(facts: Facts, move: Move): Finding[] {
   const moved = Object.keys(facts.nodes).flatMap((name) => sandboxesOn(facts, name, 'cilium', move))
   return [
     moved.length === 0
-      ? here.fine(`0 of ${running.length}`)
-      : here.blocks(
+      ? noPodYet.fine(`0 of ${running.length}`)
+      : noPodYet.blocks(
           `these pods already have ${move.kind === 'in-place' ? 'interfaces of Cilium' : `addresses from ${move.podCidr}`}: ${firstFew(moved.map(namespacedName))}`,
           "K3s uses a CNI configuration of Cilium. Look for that file on the pods' nodes in /var/lib/rancher/k3s/agent/etc/cni/net.d",
         ),

@@ -6,7 +6,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { Family } from '../../model/facts/family.ts'
 import { about, firstFew, orFine } from '../../model/steps/finding.ts'
 
-const agentDegraded = about('agent-degraded', "Cilium's agents report no degraded module")
+const check = about('agent-degraded', "Cilium's agents report no degraded module")
 
 /** null: no agent runs there, or it did not answer. Cilium 1.16 has no `cilium-dbg shell`. */
 export const agentSchema = z.object({ degraded: z.array(z.object({ part: z.string(), why: z.string() })) }).nullable()
@@ -35,7 +35,6 @@ export const agentFamily: Family<AgentFacts> = {
 
 /** It only warns: whether traffic suffers, the probes tell. */
 export function agentsWhole({ nodes }: Facts): Finding[] {
-  const check = agentDegraded
   const silent = Object.values(nodes).flatMap(({ name, agent }) => (agent ? [] : name))
   const look = 'cilium-dbg shell -- db/show health'
   const found = Object.values(nodes).flatMap(({ name, agent }) => {

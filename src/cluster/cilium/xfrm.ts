@@ -1,5 +1,5 @@
 import type { Rule } from '../../model/rules/rule.ts'
-import { about } from '../../model/steps/finding.ts'
+import { about, onEachNode } from '../../model/steps/finding.ts'
 import { installAdvice } from '../host/programs.ts'
 import { needsXfrmForDevices, needsXfrmForNeighbours } from './release-table.ts'
 
@@ -9,19 +9,17 @@ export const kernelHasXfrm: Rule = {
   step: 'kernels-fit',
   reads: ['kernel', 'host'],
   when: ({ inventory: { cilium } }) => needsXfrmForDevices(cilium.version) || needsXfrmForNeighbours(cilium.version),
-  find: ({ nodes }, { inventory }, check) =>
-    Object.values(nodes).flatMap((node) => {
-      const { name, kernel, host } = node
-      if (kernel?.xfrm !== false) return []
-      const isModule = kernel.config?.options.XFRM_USER === 'm'
-      return check
-        .on(name)
-        .blocks(
-          `${isModule ? 'the kernel module xfrm_user is not installed' : 'the kernel lacks CONFIG_XFRM_USER'}. Without it, the agent of Cilium ${inventory.cilium.version} exits, also without IPsec`,
-          isModule && host.os.id === 'ubuntu'
-            ? installAdvice(node, [`linux-modules-extra-${host.kernel}`])
-            : `boot ${name} with a kernel that has CONFIG_XFRM_USER, and install its modules`,
-        )
+  find: (now, { inventory }, check) =>
+    onEachNode(now, 'kernel', check, ({ xfrm, config }, here, node) => {
+      if (xfrm !== false) return []
+      const { name, host } = node
+      const isModule = config?.options.XFRM_USER === 'm'
+      return here.blocks(
+        `${isModule ? 'the kernel module xfrm_user is not installed' : 'the kernel lacks CONFIG_XFRM_USER'}. Without it, the agent of Cilium ${inventory.cilium.version} exits, also without IPsec`,
+        isModule && host.os.id === 'ubuntu'
+          ? installAdvice(node, [`linux-modules-extra-${host.kernel}`])
+          : `boot ${name} with a kernel that has CONFIG_XFRM_USER, and install its modules`,
+      )
     }),
   reason:
     'Cilium lists this option only for IPsec. But its agent opens a netlink socket of that family when it starts, and exits with "protocol not supported". Only 1.17 and the later releases of 1.16 do without it.',

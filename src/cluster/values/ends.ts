@@ -8,9 +8,9 @@ import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { packetServiceUsers } from '../pods/packet-services.ts'
 import { renewingValues } from './certificates.ts'
-import { balancesInPods } from './datapath.ts'
+import { balancesInPods, namesApi } from './datapath.ts'
 import { deviceValues } from './device-values.ts'
-import { type K3sValue, type NeededPath, needed, withNeeded } from './needs.ts'
+import { type K3sValue, type NeededPath, needed, needs, withNeeded } from './needs.ts'
 import { protectingValues, publishesNodes } from './node-addresses.ts'
 import { partValues, withPartsFitted } from './of-parts.ts'
 import { isEveryNodeTainted, valuesAfterMove } from './ordinary.ts'
@@ -44,14 +44,14 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
   const { cilium } = inventory
   if (cilium.wanted === undefined) return []
   const [own, start] = [ownValues(context), valuesAtStart(context)]
-  const need = (isNeeded: boolean, path: NeededPath, value = valueAt(start, path)): K3sValue[] =>
-    isNeeded && value !== undefined && valueAt(own, path) === undefined ? [needed(path, value)] : []
+  const need = (isNeeded: boolean, path: NeededPath, value = valueAt(start, path), why?: string): K3sValue[] =>
+    isNeeded && value !== undefined && valueAt(own, path) === undefined ? [needed(path, value, why)] : []
 
   const servesServices = isOn(own, 'kubeProxyReplacement') || !kubeProxyRuns(facts)
   // Beside kube-proxy, the address stays if the agents have it: see ordinary.ts.
   const needsApi =
     (servesServices || (start.k8sServiceHost === '127.0.0.1' && Number(start.k8sServicePort) === 6444)) &&
-    !['k8sServiceHost', 'k8sServiceHostRef.name', 'k8s.apiServerURLs'].some((path) => valueAt(own, path))
+    !namesApi(own)
   const hasPortmap = !servesServices && valueAt(start, 'cni.chainingMode') === 'portmap'
   const hasOwnName = hasPortmap && valueAt(start, 'extraConfig.cni-config') !== undefined
   const packetUsers = packetServiceUsers(facts)
@@ -64,6 +64,13 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
   const staysEncrypted = backend === 'wireguard-native' && valueAt(own, 'encryption.enabled') !== false
   // With a pool, ServiceLB goes.
   const protecting = cilium.loadBalancerPool === undefined ? protectingValues(facts, { version, values: own }) : {}
+  const whyPackets =
+    packetUsers.length > 0
+      ? `${needs['socketLB.hostNamespaceOnly'].why}: ${packetUsers.join(', ')}`
+      : 'without it, the open connections of pods to Services would hang'
+  const whyProtecting = publishesNodes(facts)
+    ? undefined
+    : "if a Service ever gets a node's address, Cilium would drop other packets to that node"
   return [
     ...need(!kubeProxyRuns(facts), 'kubeProxyReplacement', true),
     ...need(needsApi, 'k8sServiceHost', '127.0.0.1'),
@@ -84,20 +91,8 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
     ...need(inventory.nodes.length === 1, 'operator.replicas', 1),
     ...need(isEveryNodeTainted(facts), 'operator.tolerations'),
     ...need(servesServices, 'nodePort.range', servicesByCilium(facts).nodePort?.range),
-    ...need(servesServices && (packetUsers.length > 0 || keepsPackets), 'socketLB.hostNamespaceOnly', true).map(
-      (one) => ({
-        ...one,
-        why:
-          packetUsers.length > 0
-            ? `${one.why}: ${packetUsers.join(', ')}`
-            : 'without it, the open connections of pods to Services would hang',
-      }),
-    ),
-    ...need('defaultLBServiceIPAM' in protecting, 'defaultLBServiceIPAM', protecting.defaultLBServiceIPAM).map((one) =>
-      publishesNodes(facts)
-        ? one
-        : { ...one, why: "if a Service ever gets a node's address, Cilium would drop other packets to that node" },
-    ),
+    ...need(servesServices && (packetUsers.length > 0 || keepsPackets), 'socketLB.hostNamespaceOnly', true, whyPackets),
+    ...need('defaultLBServiceIPAM' in protecting, 'defaultLBServiceIPAM', 'none', whyProtecting),
     ...need(usesTopology(facts) && isOn(start, serviceTopology), serviceTopology),
     ...partValues(facts, own, start),
     ...renewingValues(own, start),

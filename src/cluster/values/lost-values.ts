@@ -14,11 +14,11 @@ import { flannelNetwork } from '../flannel/names.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { conflistText } from '../host/cni-files.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
+import { namesApi } from './datapath.ts'
 import { cutsVlans, everyVlan } from './device-values.ts'
 import { withWireguard } from './like-flannel.ts'
 import { harmWithout, type NeededPath } from './needs.ts'
 import { linkOf } from './portmap-link.ts'
-import { valueAt } from './value-checks.ts'
 
 const cniConfigTrimmed = about('cni-config-trimmed', "no value that migrate set makes Cilium's agents warn")
 const valuesKeptCheck = about('values-kept', 'Cilium has the values that this cluster needs')
@@ -68,11 +68,7 @@ function serviceValues(facts: Facts, config: Config): LostValues {
   if (kubeProxyRuns(facts)) return {}
   const { chart } = facts.kube.cilium
   // Only the release shows the API's address: the chart gives it to the pods, not to the ConfigMap.
-  const hasApi =
-    chart === null ||
-    ['k8sServiceHost', 'k8sServiceHostRef.name', 'k8s.apiServerURLs'].some((path) =>
-      valueAt(installedValues(facts), path),
-    )
+  const hasApi = chart === null || namesApi(installedValues(facts))
   return {
     ...(config['kube-proxy-replacement'] !== 'true' && { kubeProxyReplacement: true }),
     ...(!hasApi && { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444 }),

@@ -1,7 +1,7 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { about, type Check, firstFew } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew, onEachNode } from '../../model/steps/finding.ts'
 import { backendOf, ipv6PodRange } from '../flannel/network.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import { isNamed } from './devices.ts'
@@ -17,8 +17,7 @@ export function mtuFits(facts: Facts, inventory: Inventory): Finding[] {
 export const deviceKnown: Check = about('cilium-device', 'the network interface for Cilium is known')
 
 function devicesFound(facts: Facts, { cilium: { devices } }: Inventory): Finding[] {
-  return Object.values(facts.nodes).map(({ name, address, network }) => {
-    const here = deviceKnown.on(name)
+  return onEachNode(facts, 'network', deviceKnown, (network, here, { name, address }) => {
     const device = clusterDevice(facts, name)
     if (devices === undefined)
       return device === null

@@ -90,7 +90,7 @@ export interface K3sValue {
   why: string
 }
 
-export const needed = (path: NeededPath, value: unknown): K3sValue => ({ path, value, why: needs[path].why })
+export const needed = (path: NeededPath, value: unknown, why = needs[path].why): K3sValue => ({ path, value, why })
 
 export const withNeeded = (values: Values, more: readonly K3sValue[]): Values =>
   more.reduce((result, { path, value }) => withValue(result, path, value), values)

@@ -11,13 +11,8 @@ export const isOn = (values: Values, path: string): boolean => String(valueAt(va
 /** `undefined` removes the key, and the keys above it that become empty. */
 export function withValue(values: Values, path: string, value: unknown): Values {
   if (isDeepStrictEqual(valueAt(values, path), value)) return values
-  const [key = '', ...below] = path.split('.')
-  const inner =
-    below.length === 0 ? value : withValue(isMembers(values[key]) ? values[key] : {}, below.join('.'), value)
-  const isGone = inner === undefined || (below.length > 0 && isDeepStrictEqual(inner, {}))
-  return isGone
-    ? Object.fromEntries(Object.entries(values).filter(([name]) => name !== key))
-    : { ...values, [key]: inner }
+  const source = path.split('.').reduceRight((inner, key) => ({ [key]: inner }), value)
+  return taken(values, source as Values, [path])
 }
 
 /** Each top key, with the rest of its paths. null: the key itself is among them. */

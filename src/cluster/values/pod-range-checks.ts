@@ -5,7 +5,7 @@ import type { Inventory } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
+import { type About, about, harmTo, onEachNode, orFine } from '../../model/steps/finding.ts'
 import { ciliumPodRange, ciliumPodRanges, installedPool, isOnK3sRange, k3sPodRange } from '../cilium/kept-range.ts'
 import { flannelBridge, flannelVxlan } from '../flannel/names.ts'
 import { backendOf } from '../flannel/network.ts'
@@ -19,10 +19,10 @@ export function rangesFree(facts: Facts, inventory: Inventory, beside: boolean):
   const { move, tunnelPort } = inventory.cilium
   const isKept = move.kind === 'in-place'
   const backend = backendOf(facts)
-  const found = Object.values(facts.nodes).flatMap((node) => [
-    ...(isKept ? [] : overlaps(node, move.podCidr, k3sPodRange(facts))),
-    ...(backend === 'host-gw' ? [] : portTaken(node, inventory.cilium, beside)),
-    ...(backend === 'wireguard-native' ? wireguardPortTaken(node) : []),
+  const found = onEachNode(facts, 'network', free, (network, here, node) => [
+    ...(isKept ? [] : overlaps(here, node, move.podCidr, k3sPodRange(facts))),
+    ...(backend === 'host-gw' ? [] : portTaken(here, network, inventory.cilium, beside)),
+    ...(backend === 'wireguard-native' ? wireguardPortTaken(here, network) : []),
   ])
   const ports = {
     vxlan: `UDP ${tunnelPort}`,
@@ -46,8 +46,10 @@ function otherRangeInstalled(facts: Facts, isKept: boolean): Finding[] {
   return isOnK3sRange(facts) ? differs(`on K3s' range, ${k3sPodRange(facts)}`, 'keep') : []
 }
 
-function overlaps({ name, k3s, network }: NodeFacts, podCidr: string, k3sRange: string): Finding[] {
-  const here = free.on(name)
+const otherRange =
+  'set another cilium.podCidr in the inventory. The pod range cannot be changed after Cilium is installed'
+
+function overlaps(here: About, { k3s, network }: NodeFacts, podCidr: string, k3sRange: string): Finding[] {
   const used = [
     ...['cluster-cidr', 'service-cidr'].flatMap((key) =>
       (k3s.flags[key]?.value ?? '').split(',').map((cidr) => ({ cidr, what: `K3s' ${key} ${cidr}` })),
@@ -68,10 +70,7 @@ function overlaps({ name, k3s, network }: NodeFacts, podCidr: string, k3sRange: 
             `${podCidr} lies inside ${what}, as K3s' own ${k3sRange} does`,
             `make sure that no machine behind that route has an address in ${podCidr}: nodes and pods would no longer reach that machine`,
           )
-        : here.blocks(
-            `${podCidr} overlaps ${what}`,
-            'set another cilium.podCidr in the inventory. The pod range cannot be changed after Cilium is installed',
-          ),
+        : here.blocks(`${podCidr} overlaps ${what}`, otherRange),
     )
 }
 
@@ -84,15 +83,8 @@ function machinesHidden(facts: Facts, podCidr: string): Finding[] {
       ...(client.kind === 'network' && isInCidr(client.name, podCidr) ? [client.name] : []),
       ...(server.kind === 'network' && isInCidr(host ?? server.name, podCidr) ? [server.name] : []),
     ])
-  const hidden = [...new Set(networks)]
-  if (hidden.length === 0) return []
-  return [
-    free.harms(
-      namesOf('network-hidden', hidden),
-      `the recorded flows show machines in ${firstFew(hidden)}. Nodes and pods would no longer reach those in ${podCidr}`,
-      'set another cilium.podCidr in the inventory. The pod range cannot be changed after Cilium is installed',
-    ),
-  ]
+  const what = `nodes and pods would no longer reach the machines in ${podCidr}. The recorded flows show some in these networks`
+  return harmTo(free, 'network-hidden', [...new Set(networks)], what, otherRange)
 }
 
 /** The pods' own routes are longer than one around them, and win. Clouds route all of 10.0.0.0/8 to a private network. */
@@ -107,7 +99,12 @@ function destination(route: string): string | null {
 
 const overlap = (a: string, b: string): boolean => isInCidr(a, b) || isInCidr(b, a)
 
-function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], beside: boolean): Finding[] {
+function portTaken(
+  here: About,
+  network: NodeFacts['network'],
+  cilium: Inventory['cilium'],
+  beside: boolean,
+): Finding[] {
   const { tunnelPort } = cilium
   // Where the node does not tell: a VXLAN is up only if its port was free.
   const hasPort = (link: string, usual: number) =>
@@ -116,24 +113,20 @@ function portTaken({ name, network }: NodeFacts, cilium: Inventory['cilium'], be
   if (hasPort('cilium_vxlan', tunnelPort) || !network.udpPorts.includes(tunnelPort) || (isFlannels && !beside))
     return []
   return [
-    free
-      .on(name)
-      .blocks(
-        `${isFlannels ? 'flannel' : 'another program'} uses UDP port ${tunnelPort}. Cilium's tunnel would stay down without an error`,
-        `set another cilium.tunnelPort in the inventory${isFlannels && cilium.move.kind === 'restart' ? ', or use --order flannel-first' : ''}`,
-      ),
+    here.blocks(
+      `${isFlannels ? 'flannel' : 'another program'} uses UDP port ${tunnelPort}. Cilium's tunnel would stay down without an error`,
+      `set another cilium.tunnelPort in the inventory${isFlannels && cilium.move.kind === 'restart' ? ', or use --order flannel-first' : ''}`,
+    ),
   ]
 }
 
-function wireguardPortTaken({ name, network }: NodeFacts): Finding[] {
+function wireguardPortTaken(here: About, network: NodeFacts['network']): Finding[] {
   if (!network.udpPorts.includes(wireguardPort) || network.links.some((link) => link.name === 'cilium_wg0')) return []
   return [
-    free
-      .on(name)
-      .blocks(
-        `another program uses UDP port ${wireguardPort}, and Cilium's WireGuard can't use another one`,
-        'give that program another port',
-      ),
+    here.blocks(
+      `another program uses UDP port ${wireguardPort}, and Cilium's WireGuard can't use another one`,
+      'give that program another port',
+    ),
   ]
 }
 

@@ -31,12 +31,8 @@ const partOfReplacement = "the feature is part of kube-proxy's replacement"
 const containerRuntime = remove('containerRuntime', '1.16', 'Cilium needs to know nothing of containerd')
 
 const retiredKeys: readonly Retired[] = [
-  {
-    path: 'ipam.operator.clusterPoolIPv4PodCIDR',
-    // Up to then the chart refuses it, and names the new key.
-    since: '1.19',
-    instead: () => 'remove ipam.operator.clusterPoolIPv4PodCIDR. The range is now a list, clusterPoolIPv4PodCIDRList',
-  },
+  // Up to then the chart refuses it, and names the new key.
+  remove('ipam.operator.clusterPoolIPv4PodCIDR', '1.19', 'the range is now a list, clusterPoolIPv4PodCIDRList'),
   refused({
     path: 'tunnel',
     since: '1.15',

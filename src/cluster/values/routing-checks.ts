@@ -2,8 +2,7 @@ import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { about, type Check } from '../../model/steps/finding.ts'
 import { readAgentLog } from '../cilium/agent-checks.ts'
-import type { RoutingMode } from '../cilium/health.ts'
-import { routingProblem } from '../cilium/health.ts'
+import { type RoutingMode, routingProblem } from '../cilium/health.ts'
 import { configProblem } from './routing-values.ts'
 
 const ciliumConfig = about('cilium-config', "the ConfigMap cilium-config matches the release's values")
@@ -12,15 +11,11 @@ const routingMode = about('routing-mode', 'every node has the interfaces and rou
 export const notNative: Check = about('routing-not-native', 'Cilium does not route natively')
 
 /** Whether Cilium uses its tunnel, or is not installed. @param why what goes wrong with native routing */
-export function routedByTunnel(facts: Facts, why: string): Finding[] {
+export function routedByTunnel(facts: Facts, why: string): Finding {
   const mode = facts.kube.cilium.config?.['routing-mode']
-  if (mode !== 'native') return [notNative.fine(mode ?? 'Cilium is not installed')]
-  return [
-    notNative.blocks(
-      `Cilium routes natively: ${why}`,
-      'change this first: migrate run --runbook routing-mode-change --to tunnel',
-    ),
-  ]
+  if (mode !== 'native') return notNative.fine(mode ?? 'Cilium is not installed')
+  const fix = 'change this first: migrate run --runbook routing-mode-change --to tunnel'
+  return notNative.blocks(`Cilium routes natively: ${why}`, fix)
 }
 
 /** Whether the nodes' links and routes, and the ConfigMap, are in the mode that the release's values say. */

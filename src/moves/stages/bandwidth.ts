@@ -52,26 +52,24 @@ const congestionCheck = about('congestion-kept', "the nodes keep TCP's congestio
 /** An agent with the manager sets it to bbr or cubic, for all programs of its node: Cilium's bandwidth.go. */
 const congestion = 'net.ipv4.tcp_congestion_control'
 
-function congestionKept({ nodes }: Facts, start: Values, end: Values): Finding[] {
+function congestionKept(facts: Facts, start: Values, end: Values): Finding[] {
   const next = 'cubic'
   if (isOn(end, 'bandwidthManager.bbr') || isOn(start, enabled)) return []
-  const others = Object.values(nodes).filter(({ kernel }) => (kernel?.sysctls[congestion] ?? next) !== next)
-  return others.map(({ name, kernel }) =>
-    congestionCheck
-      .on(name)
-      .harms(
-        namesOf('congestion-control', [name]),
-        `the bandwidth manager would change ${congestion} on ${name} from ${kernel?.sysctls[congestion]} to ${next}`,
-        'to keep BBR, write bandwidthManager.bbr: true, which needs eBPF host routing. Or remove bandwidthManager from your values',
-      ),
-  )
+  return onEachNode(facts, 'kernel', congestionCheck, ({ sysctls }, here, { name }) => {
+    if ((sysctls[congestion] ?? next) === next) return []
+    return here.harms(
+      namesOf('congestion-control', [name]),
+      `the bandwidth manager would change ${congestion} on ${name} from ${sysctls[congestion]} to ${next}`,
+      'to keep BBR, write bandwidthManager.bbr: true, which needs eBPF host routing. Or remove bandwidthManager from your values',
+    )
+  })
 }
 
 const queueCheck = about('queue-kept', 'the nodes keep their queue discipline')
 
 /** An agent replaces the default queue, and all queues of each of its devices: Cilium's bandwidth/ops.go. */
-function queuesKept({ nodes }: Facts, start: Values, end: Values): Finding[] {
-  return Object.values(nodes).flatMap((node) => {
+function queuesKept(facts: Facts, start: Values, end: Values): Finding[] {
+  return onEachNode(facts, 'network', queueCheck, (_network, here, node) => {
     const managed = isOn(start, enabled) ? devicesOf(node, start) : []
     const byDefault = node.kernel?.sysctls[queue] ?? 'fq'
     const lost = [
@@ -81,13 +79,11 @@ function queuesKept({ nodes }: Facts, start: Values, end: Values): Finding[] {
       ),
     ]
     if (lost.length === 0) return []
-    return queueCheck
-      .on(node.name)
-      .harms(
-        namesOf('queue-replaced', [node.name]),
-        `the bandwidth manager would replace the queue discipline ${firstFew(lost)} on ${node.name} by a plain fq`,
-        'remove bandwidthManager from your values',
-      )
+    return here.harms(
+      namesOf('queue-replaced', [node.name]),
+      `the bandwidth manager would replace the queue discipline ${firstFew(lost)} on ${node.name} by a plain fq`,
+      'remove bandwidthManager from your values',
+    )
   })
 }
 

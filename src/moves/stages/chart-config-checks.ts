@@ -61,11 +61,7 @@ export const releaseWritable: Rule = {
   reads: [...standingFamilies, 'unit', 'operator', 'obstacles', 'manifests'],
   when: (run) => !hasMove(run),
   onlyAtStart: true,
-  find: (now, run) => [
-    ...releaseChangeable(now, run.inventory.cilium),
-    ...chartConfigFits(run),
-    ...agentsEverywhere(now),
-  ],
+  find: (now, run) => [...releaseChangeable(now, run.inventory.cilium), ...chartConfigFits(run), agentsEverywhere(now)],
   reason:
     'A run changes the values through the tool that installed Cilium, and needs an agent on every node. It must not change the version, undo a `helm upgrade`, or be undone by a HelmChartConfig or a GitOps tool. Once the run has begun, [cilium-unchanged](#cilium-unchanged) takes over.',
   remedy: 'Make the inventory and the HelmChart object say what is installed, and pause the other tool.',

@@ -102,7 +102,7 @@ test('a Cilium whose agents cannot be understood is refused, installed or to be 
     level: 'blocks',
     detail: "the agents of Cilium 1.14.19 report in a format that migrate can't read. migrate needs 1.16 or later",
   }
-  expect(kubernetesTested(facts, old)).toMatchObject([refused])
+  expect(kubernetesTested(facts, old)).toMatchObject(refused)
   expect(releaseChangeable(facts, someInventory.cilium)).not.toContainEqual(expect.objectContaining(refused))
   facts.kube.cilium.chart = { by: 'helm-chart-object', version: '1.14.19', values: someValues('tunnel') }
   expect(releaseChangeable(facts, old)).toContainEqual(expect.objectContaining(refused))
@@ -113,9 +113,9 @@ test('a Cilium whose agents cannot be understood is refused, installed or to be 
 
 test('a Cilium of somebody else is not taken over', () => {
   const facts = someFacts()
-  expect(noOtherCilium(facts)).toMatchObject([{ level: 'fine' }])
+  expect(noOtherCilium(facts)).toMatchObject({ level: 'fine' })
   facts.kube.cilium.chart = { by: 'helm', version: '1.18.0', values: 'encryption: { enabled: true }' }
-  expect(noOtherCilium(facts)).toMatchObject([{ level: 'blocks' }])
+  expect(noOtherCilium(facts)).toMatchObject({ level: 'blocks' })
   facts.kube.cilium.chart.values += '\npodAnnotations: { cni-migrate.io/stage: beside }\n'
-  expect(noOtherCilium(facts)).toMatchObject([{ level: 'fine' }])
+  expect(noOtherCilium(facts)).toMatchObject({ level: 'fine' })
 })

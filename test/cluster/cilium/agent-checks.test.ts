@@ -6,11 +6,12 @@ import { routedFacts, someValues } from '../../support/routed-facts.ts'
 test('agentsEverywhere blocks when the DaemonSet leaves out a node, not when agents are not ready', () => {
   const facts = routedFacts('tunnel')
   facts.kube.cilium.daemonSet = { desired: 4, ready: 0, updated: 1, generation: 2, observed: 2 }
-  expect(agentsEverywhere(facts)).toMatchObject([{ level: 'fine' }])
+  expect(agentsEverywhere(facts)).toMatchObject({ level: 'fine' })
   facts.kube.cilium.daemonSet = { desired: 3, ready: 3, updated: 3, generation: 2, observed: 2 }
-  expect(agentsEverywhere(facts)).toMatchObject([
-    { level: 'blocks', detail: "Cilium's DaemonSet has agents on 3 of 4 nodes" },
-  ])
+  expect(agentsEverywhere(facts)).toMatchObject({
+    level: 'blocks',
+    detail: "Cilium's DaemonSet has agents on 3 of 4 nodes",
+  })
 })
 
 describe('agentsHealthy', () => {

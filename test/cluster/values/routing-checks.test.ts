@@ -8,8 +8,8 @@ import { presetFits } from '../../support/stage-rules.ts'
 const levels = (findings: readonly Finding[]) => findings.map(({ level }) => level)
 
 test('routedByTunnel blocks native routing and names the runbook that changes it', () => {
-  expect(levels(routedByTunnel(routedFacts('tunnel'), ''))).toEqual(['fine'])
-  expect(routedByTunnel(routedFacts('native'), 'it would hurt')[0]).toMatchObject({
+  expect(routedByTunnel(routedFacts('tunnel'), '').level).toBe('fine')
+  expect(routedByTunnel(routedFacts('native'), 'it would hurt')).toMatchObject({
     level: 'blocks',
     detail: 'Cilium routes natively: it would hurt',
     fix: 'change this first: migrate run --runbook routing-mode-change --to tunnel',
