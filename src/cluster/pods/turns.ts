@@ -10,6 +10,12 @@ export type Pod = Facts['kube']['pods'][number]
 /** Anyone can set the label on pods of their own namespace. */
 export const isOfServiceLb = ({ labels }: Pod): boolean => 'svccontroller.k3s.cattle.io/svcname' in labels
 
+/** Of a pod of ServiceLB, as `namespace/name`. */
+export function serviceOfPod({ labels }: Pod): string | undefined {
+  const label = (key: string) => labels[`svccontroller.k3s.cattle.io/${key}`]
+  return label('svcname') && `${label('svcnamespace')}/${label('svcname')}`
+}
+
 export const isDns = ({ namespace, labels }: Pod): boolean =>
   namespace === 'kube-system' && labels['k8s-app'] === 'kube-dns'
 

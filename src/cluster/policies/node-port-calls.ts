@@ -4,7 +4,7 @@
  */
 
 import type { KubePod } from '../../access/kube/facts.ts'
-import { podsBehind } from '../../access/kube/services.ts'
+import { podsBehind, type Service } from '../../access/kube/services.ts'
 import { parseYaml } from '../../base/yaml-text.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
@@ -25,7 +25,7 @@ import { ciliumOf, ciliumOn } from './enforcers.ts'
 import { senderAddress, translatedPorts } from './node-addresses.ts'
 import { refusingPolicies, sameClients } from './outside-clients.ts'
 import { familiesOf } from './ranges.ts'
-import { type PodCall, portsOfNodes, type Service } from './translation.ts'
+import { type PodCall, portsOfNodes } from './translation.ts'
 import { type Direction, type Evaluator, evaluatorOf, type Flow, refusersOf } from './verdict.ts'
 import { podsByWorkload } from './waiting.ts'
 

@@ -5,6 +5,7 @@
  */
 
 import type { KubePod } from '../../access/kube/facts.ts'
+import type { Service } from '../../access/kube/services.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { announcements } from '../../model/steps/announcements.ts'
@@ -14,7 +15,7 @@ import { kubeRouter } from './enforcers.ts'
 import { callsPortOfNode } from './node-port-calls.ts'
 import { admitsAsNode, admitsByAddress, exceptingByAddress, outsideClientsOf, sameClients } from './outside-clients.ts'
 import { podFinder } from './selectors.ts'
-import { callOf, callsBehind, type PodCall, type Service } from './translation.ts'
+import { callOf, callsBehind, type PodCall } from './translation.ts'
 import { evaluatorOf, isPort, type Policy, type Rule, rulesOf } from './verdict.ts'
 
 const isExposed = ({ ports, addresses }: Service): boolean =>

@@ -4,6 +4,7 @@
  */
 
 import type { KubePod } from '../../access/kube/facts.ts'
+import type { Service } from '../../access/kube/services.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf } from '../../model/facts/ipv6.ts'
@@ -11,7 +12,7 @@ import { about, type Check } from '../../model/steps/finding.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { blocksOf } from './ends.ts'
 import { senderAddress } from './node-addresses.ts'
-import { callsBehind, type Service } from './translation.ts'
+import { callsBehind } from './translation.ts'
 import { type Direction, type End, evaluatorOf, type Policy, refusersOf } from './verdict.ts'
 
 /** To Cilium, a masqueraded client is just `world`. Only a range of everything has this reserved address. */

@@ -1,14 +1,12 @@
 /** The pods to which a node passes on the calls of a Service, a NodePort or a host port. Pure. */
 import type { KubePod } from '../../access/kube/facts.ts'
-import { podsBehind } from '../../access/kube/services.ts'
+import { podsBehind, type Service, targetPortOf } from '../../access/kube/services.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { isOfServiceLb } from '../pods/turns.ts'
 import { flowNameOf } from '../pods/workload.ts'
 import { isAlive } from './ends.ts'
 import type { Flow } from './verdict.ts'
-
-export type Service = Facts['kube']['services'][number]
 
 /** A connection without its client. */
 export type Call = Omit<Flow, 'from'>
@@ -20,12 +18,15 @@ export const callOf = <To extends Flow['to']>(to: To, { port, protocol }: { port
   protocol: protocol as Flow['protocol'],
 })
 
-/** A pod that lacks the name of a port is not behind that port. */
-export const callsBehind = ({ pods }: Facts['kube'], service: Service, ports = service.ports): PodCall[] =>
+export const callsBehind = (
+  { pods }: Pick<Facts['kube'], 'pods'>,
+  service: Service,
+  ports = service.ports,
+): PodCall[] =>
   podsBehind(pods, service).flatMap((pod) =>
-    ports.flatMap(({ protocol, port: own, targetPort = own }) => {
-      const port = pod.containerPorts?.find(({ name }) => name === targetPort)?.port ?? targetPort
-      return typeof port === 'number' ? callOf({ kind: 'pod', pod }, { port, protocol }) : []
+    ports.flatMap((one) => {
+      const port = targetPortOf(pod, one)
+      return port === undefined ? [] : callOf({ kind: 'pod', pod }, { ...one, port })
     }),
   )
 

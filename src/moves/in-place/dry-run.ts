@@ -5,7 +5,7 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import { ciliumOf } from '../../cluster/policies/enforcers.ts'
 import { evaluatorOf } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { backendsOf } from '../../traffic/probes/pair-policies.ts'
+import { backendsOf } from '../../traffic/probes/path-ends.ts'
 import type { Given } from './requests.ts'
 
 /**

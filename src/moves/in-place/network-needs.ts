@@ -1,20 +1,18 @@
 /** What pods have on flannel and lose on Cilium, where no probe would notice. */
 
 import { bandwidthLimit } from '../../access/kube/facts.ts'
-import { podsBehind } from '../../access/kube/services.ts'
 import { asBeforeMove } from '../../cluster/cilium/before-move.ts'
 import { limitsIngressBandwidth } from '../../cluster/cilium/release-table.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import { isOfServiceLb, isVpnClient } from '../../cluster/pods/turns.ts'
+import { isOfServiceLb, isVpnClient, type Pod } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
+import { callsBehind } from '../../cluster/policies/translation.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew, namesOf } from '../../model/steps/finding.ts'
-
-type Pod = Facts['kube']['pods'][number]
 
 /** The pods that have an interface of their own, or will get one. */
 export const networkedPods = ({ kube }: Facts): Pod[] =>
@@ -93,11 +91,7 @@ const admitPods =
 
 /** Whether gluetun admits every client at each port that the pod declares, or to which a Service leads. */
 function admitsAtItsPorts({ kube }: Facts, pod: Pod): boolean {
-  const ofServices = kube.services
-    .filter((service) => podsBehind([pod], service).length > 0)
-    .flatMap(({ ports }) =>
-      ports.flatMap(({ port, targetPort = port }) => (typeof targetPort === 'number' ? targetPort : [])),
-    )
+  const ofServices = kube.services.flatMap((one) => callsBehind({ pods: [pod] }, one)).map(({ port }) => port)
   const declared = pod.containerPorts?.map(({ port }) => port) ?? pod.ports
   const { vpnInputPorts } = pod
   return vpnInputPorts !== undefined && [...declared, ...ofServices].every((port) => vpnInputPorts.includes(port))

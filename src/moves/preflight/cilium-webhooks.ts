@@ -1,9 +1,8 @@
 /** Admission webhooks that refuse requests while their own pods are down. Pure. */
 
-import { podsBehind } from '../../access/kube/services.ts'
+import { podsOfService } from '../../access/kube/services.ts'
 import { isMove } from '../../cluster/cilium/before-move.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import type { Pod } from '../../cluster/pods/turns.ts'
 import { matches } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -42,7 +41,7 @@ export function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
   const { webhooks = [] } = facts.obstacles ?? {}
   const found = webhooks.flatMap(({ configuration, name, service, resources }) => {
     if (service === null) return []
-    const pods = podsOf(facts, service)
+    const pods = podsOfService(facts.kube, namespacedName(service))
     const webhook = `the webhook ${name} of ${configuration}, served by ${namespacedName(service)},`
     // It guards Longhorn's own objects and volumes, which `volumesSafe` speaks of.
     if (service.name === 'longhorn-admission-webhook') return []
@@ -62,11 +61,6 @@ export function webhookFindings(facts: Facts, podsRestart: boolean): Finding[] {
   )
 }
 
-function podsOf(facts: Facts, service: { namespace: string; name: string }): Pod[] {
-  const known = facts.kube.services.find((one) => namespacedName(one) === namespacedName(service))
-  return known === undefined ? [] : podsBehind(facts.kube.pods, known)
-}
-
 /** Of the agent and the operator, as the chart gives them. */
 const ciliumLabels = [
   { 'k8s-app': 'cilium', 'app.kubernetes.io/name': 'cilium-agent' },
@@ -83,7 +77,7 @@ function ciliumPodsAdmitted(facts: Facts): Finding[] {
   const system = facts.kube.namespaces.find(({ name }) => name === 'kube-system')?.labels ?? {}
   return (facts.obstacles?.webhooks ?? []).flatMap(({ configuration, name, service, resources, newPods }) => {
     if (service === null || newPods === null) return []
-    const servers = podsOf(facts, service)
+    const servers = podsOfService(facts.kube, namespacedName(service))
     if (servers.length > 0 && servers.every(({ hostNetwork }) => hostNetwork)) return []
     const webhook = `the webhook ${name} of ${configuration}`
     if (newPods === undefined)

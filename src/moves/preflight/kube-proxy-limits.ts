@@ -4,7 +4,7 @@
  */
 
 import semver from 'semver'
-import { podsBehind } from '../../access/kube/services.ts'
+import { podsBehind, type Service } from '../../access/kube/services.ts'
 import { kubeProxyRuns, serviceLbRuns } from '../../cluster/k3s/service-flags.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { needsPacketServices, packetServiceUsers } from '../../cluster/pods/packet-services.ts'
@@ -42,7 +42,6 @@ import { isCeph } from './volume-checks.ts'
 
 export const noLimit: Check = about('limits-without-kube-proxy', 'no limitation of Cilium without kube-proxy applies')
 
-type Service = Facts['kube']['services'][number]
 /** @param start the values with which Cilium serves Services now. Absent: kube-proxy does */
 type Limit = (facts: Facts, values: Values, version: string, start?: Values) => Finding | Finding[] | null
 

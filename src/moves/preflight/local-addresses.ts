@@ -1,6 +1,6 @@
 /** What Cilium changes at the external addresses of Services, mostly with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
 
-import { podsBehind } from '../../access/kube/services.ts'
+import { podsBehind, type Service } from '../../access/kube/services.ts'
 import { asBeforeMove } from '../../cluster/cilium/before-move.ts'
 import { servesBalancersBesideKubeProxy, tellsHostPortFromBalancer } from '../../cluster/cilium/release-table.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
@@ -30,8 +30,6 @@ import {
 } from '../../model/steps/finding.ts'
 
 const localNodePorts = about('local-node-ports', "pods reach other nodes' NodePorts")
-
-type Service = Facts['kube']['services'][number]
 
 const named = (services: readonly Service[]) => firstFew(services.map(({ namespace, name }) => `${namespace}/${name}`))
 

@@ -1,9 +1,10 @@
 /** Whether Cilium's reading of the policies would drop a recorded flow. Pure. */
 
 import type { KubePod } from '../../access/kube/facts.ts'
+import type { Service } from '../../access/kube/services.ts'
 import { servesBalancersBesideKubeProxy, tellsHostPortFromBalancer } from '../../cluster/cilium/release-table.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
-import { isOfServiceLb } from '../../cluster/pods/turns.ts'
+import { isOfServiceLb, serviceOfPod } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { addressesOf, linksOfHost } from '../../cluster/policies/bound-listeners.ts'
 import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../../cluster/policies/checks.ts'
@@ -12,7 +13,6 @@ import { blocksOf, isAlive, rangesOf } from '../../cluster/policies/ends.ts'
 import { ciliumOn, type Enforcer } from '../../cluster/policies/enforcers.ts'
 import { apiServers, externalIpsOf, senderAddress } from '../../cluster/policies/node-addresses.ts'
 import { stranger } from '../../cluster/policies/outside-clients.ts'
-import type { Service } from '../../cluster/policies/translation.ts'
 import { type End, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
 import { servesServices } from '../../cluster/values/datapath.ts'
 import { isNative } from '../../cluster/values/ends.ts'
@@ -21,7 +21,6 @@ import type { CiliumSettings } from '../../inventory/schema.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
-import { serviceOfPod } from '../probes/path-ends.ts'
 import type { FlowEnd, RecordedFlow } from './facts.ts'
 
 /** A recording keeps what an application did before, and conntrack does for two minutes. */

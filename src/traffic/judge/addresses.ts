@@ -1,12 +1,13 @@
 /** LoadBalancer Services whose addresses have changed since a record. Pure. */
+
+import type { Service } from '../../access/kube/services.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { serviceOfPod } from '../../cluster/pods/turns.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { destinationOf, nodeAt, podOf } from '../probes/pairs.ts'
-import { type AnyPath, hopsOf, serviceOfPod } from '../probes/path-ends.ts'
+import { type AnyPath, hopsOf } from '../probes/path-ends.ts'
 import { northSouthPath, type Tried } from './paths.ts'
 import type { Edit } from './verdict.ts'
-
-type Service = Facts['kube']['services'][number]
 
 interface Move {
   service: string

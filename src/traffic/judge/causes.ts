@@ -4,7 +4,7 @@ import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { destinationOf, nodeAt, podOf } from '../probes/pairs.ts'
-import { hopsOf } from '../probes/path-ends.ts'
+import { hopsOf, nodeOf } from '../probes/path-ends.ts'
 import { isBroken, type Judged } from './judge.ts'
 import type { Cause, Explain } from './known-causes.ts'
 
@@ -68,11 +68,7 @@ function endsFinder(now: Facts): (path: Judged) => Ends {
     const from = unique([client?.node ?? ('fromNode' in path ? path.fromNode : /^node:(.*)/.exec(path.from)?.[1])])
     const hops = hopsOf(path, now)
     const ends = hops.map(({ backends }) => backends.map(({ end }) => end))
-    const [to = [], ...earlier] = ends
-      .map((some) =>
-        unique(some.map((end) => (end.kind === 'pod' ? end.pod.node : end.kind === 'node' ? end.name : null))),
-      )
-      .toReversed()
+    const [to = [], ...earlier] = ends.map((some) => unique(some.map(nodeOf))).toReversed()
     const { scheme, name } = destinationOf(path)
     const exposed = scheme === 'load-balancer' ? nodeAt(now, name) : scheme.endsWith('-port') ? name : null
     const [last] = ends.at(-1) ?? []

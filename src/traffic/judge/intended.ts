@@ -1,7 +1,7 @@
 /**
  * Whether the owner meant a path to fail: they accepted that by name, closed it with a policy, or stopped its application. Pure.
  */
-import { podsBehind } from '../../access/kube/services.ts'
+import { podsOfService } from '../../access/kube/services.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
@@ -24,10 +24,7 @@ const nameWith = (path: AnyPath, server: string, port: number): string =>
 
 /** Pods that are not ready count: the network may be why. */
 const hasPods = ({ kube }: Facts, name: string): boolean =>
-  kube.services.some(
-    (one) =>
-      namespacedName(one) === name && podsBehind(kube.pods, one).some((pod) => !pod.terminating && !hasEnded(pod)),
-  )
+  podsOfService(kube, name).some((pod) => !pod.terminating && !hasEnded(pod))
 
 export const acceptedLoss = 'You accepted this loss'
 

@@ -9,7 +9,7 @@ import { ciliumOf, type Enforcer, kubeRouter } from '../../cluster/policies/enfo
 import { type End, evaluatorOf, type Verdict } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
-import { apiBackends, backendsOf, commonVerdict, hostEnd, nodeEnd } from './pair-policies.ts'
+import { commonVerdict } from './pair-policies.ts'
 import {
   destinationText,
   externalEnd,
@@ -20,6 +20,7 @@ import {
   type ProbeKind,
   pair,
 } from './pairs.ts'
+import { apiBackends, backendsOf, hostEnd, nodeEnd, nodeOf } from './path-ends.ts'
 import { compareText } from './pick.ts'
 import { isDns, isShortLived, listenersOf, representativePods, sourcesOf } from './representatives.ts'
 import { looksLikeHttp } from './spared.ts'
@@ -261,5 +262,3 @@ export function enforcerOf(facts: Facts): Enforcer {
 
 /** The name of no node. Policies then see a node without pods. */
 const withoutPods = ''
-
-const nodeOf = (end: End) => (end.kind === 'pod' ? end.pod.node : end.kind === 'node' ? end.name : null)

@@ -1,7 +1,7 @@
 /** The paths on which UDP is tried, and with which sizes. Pure: docs/reference/probes.md#udp */
 
 import type { KubePod } from '../../access/kube/facts.ts'
-import { podsBehind } from '../../access/kube/services.ts'
+import { podsBehind, type Service, targetPortOf } from '../../access/kube/services.ts'
 import { backendOf, backends } from '../../cluster/flannel/network.ts'
 import { clusterDevice } from '../../cluster/host/cluster-device.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
@@ -14,7 +14,6 @@ import { compareText } from './pick.ts'
 import { podOfEachNode, sourcesOf } from './representatives.ts'
 
 export type DatagramPath = Omit<Datagrams, 'address' | 'arrivedBytes'>
-type Service = Facts['kube']['services'][number]
 type Receiver = Datagrams['receivers'][number]
 
 const smallBytes = 32
@@ -85,13 +84,7 @@ function receiversOf(
   const behind = podsBehind(facts.kube.pods, service).filter(({ phase }) => phase === 'Running')
   if (behind.length > mostReceivers || !behind.every((pod) => pods.includes(pod))) return []
   if (!behind.some(({ ready }) => ready)) return []
-  const target = port.targetPort ?? port.port
-  return behind.map((pod) =>
-    receiverOf(
-      pod,
-      typeof target === 'number' ? target : (udpPortsOf(pod).find(({ name }) => name === target)?.port ?? 0),
-    ),
-  )
+  return behind.map((pod) => receiverOf(pod, targetPortOf(pod, port) ?? 0))
 }
 
 type Port = Pick<DatagramPath, 'kind' | 'to' | 'what' | 'port' | 'receivers'>

@@ -13,7 +13,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import type { NewPod } from './facts.ts'
 import { nextNode } from './node-paths.ts'
 import { locate, type Pair, pair, podOf } from './pairs.ts'
-import { hopsOf, protocolOf } from './path-ends.ts'
+import { firstLeg } from './path-ends.ts'
 import { listenersOf, podOfEachNode } from './representatives.ts'
 import { askProbe } from './requests.ts'
 
@@ -27,12 +27,7 @@ function pairsFrom(model: KubePod, node: string, facts: Facts, listeners: Readon
   const other = listeners.get(nextNode(Object.keys(facts.nodes), node))
   const { verdict } = evaluatorOf(facts.kube, ciliumOf(facts))
   const isAllowed = (one: Pair): boolean => {
-    const flows = (hopsOf(one, facts)[0]?.backends ?? []).map(({ end, port }) => ({
-      from: { kind: 'pod', pod: { ...model, hostNetwork: false } } as const,
-      to: end,
-      port,
-      protocol: protocolOf(one),
-    }))
+    const flows = firstLeg({ kind: 'pod', pod: { ...model, hostNetwork: false } }, one, facts)
     return flows.length > 0 && flows.every((flow) => verdict(flow).allowed && !isUnderRules(facts.kube, flow))
   }
   return [

@@ -1,23 +1,20 @@
-import { isIPv6 } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
-import { podsBehind } from '../../access/kube/services.ts'
-import { isFlannelTunnel } from '../../cluster/flannel/names.ts'
-import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { decidersOf } from '../../cluster/policies/compare.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
-import { type End, evaluatorOf, type Flow, policyVerdict, type Verdict } from '../../cluster/policies/verdict.ts'
+import { evaluatorOf, type Flow, policyVerdict, type Verdict } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf } from '../../model/facts/ipv6.ts'
-import { type Judged, nodeAddress, type Pair, type Path, podOf, serviceCalled } from './pairs.ts'
+import { destinationOf, type Judged, type Pair, type Path } from './pairs.ts'
+import { firstLeg, sourceOf } from './path-ends.ts'
+
+const toApi = 'service:default/kubernetes'
 
 /** One flow for each pod that may answer a pair. Empty: an end does not exist, or is external. */
 export function flowsOf(both: Facts, pair: Path): Flow[] {
-  const [facts, { from, to, port }] = [inFamilyOf(both, pair), pair]
-  const source = sourceOf(facts, from)
-  if (source === null) return []
-  const protocol = to.startsWith('dns:') ? 'UDP' : 'TCP'
-  return destinationsOf(facts, to, port).map((one) => ({ from: source, to: one.end, port: one.port, protocol }))
+  const isToPods = ['pod', 'service', 'dns'].includes(destinationOf(pair).scheme) && pair.to !== toApi
+  const facts = inFamilyOf(both, pair)
+  return isToPods ? firstLeg(sourceOf(facts, pair.from), pair, facts) : []
 }
 
 /**
@@ -47,18 +44,8 @@ export function isWitness(facts: Facts, pair: Path): boolean {
   })
 }
 
-/** The Service of the API leads to the servers themselves. */
-export function apiBackends(facts: Facts): Backend[] {
-  return serversOf(facts).map((node) => ({
-    end: hostEnd(node.name, facts),
-    port: Number(node.k3s.flags['https-listen-port']?.value ?? 6443),
-  }))
-}
-
-function flowsToApi(facts: Facts, { from, to }: Path): Flow[] {
-  const source = to === 'service:default/kubernetes' ? sourceOf(facts, from) : null
-  return source ? apiBackends(facts).map(({ end, port }) => ({ from: source, to: end, port, protocol: 'TCP' })) : []
-}
+const flowsToApi = (facts: Facts, pair: Path): Flow[] =>
+  pair.to === toApi ? firstLeg(sourceOf(facts, pair.from), pair, facts) : []
 
 /** Whether this is a pair to the API that policies forbid, on both networks and to every server. */
 export const isApiForbidden = (facts: Facts, pair: Path): boolean =>
@@ -81,64 +68,6 @@ export function policiesThatDiffer(facts: Facts, pair: Path, later: Enforcer): s
 /** The pods at both ends of a pair. Empty: one end does not exist. */
 export const podsOf = (facts: Facts, pair: Path): KubePod[] =>
   flowsOf(facts, pair).flatMap(({ from, to }) => [from, to].flatMap((end) => (end.kind === 'pod' ? [end.pod] : [])))
-
-/** A pod or a node, by its name in a pair. */
-export const sourceOf = (facts: Facts, from: string): End | null =>
-  from.startsWith('node:') ? nodeEnd(from.slice('node:'.length), facts) : podEnd(facts, from)
-
-function podEnd(facts: Facts, name: string): End | null {
-  const pod = podOf(facts, name)
-  return pod ? { kind: 'pod', pod } : null
-}
-
-function destinationsOf(facts: Facts, to: string, port: number): Backend[] {
-  const end = podEnd(facts, to)
-  if (end) return [{ end, port }]
-  const service = serviceCalled(facts, { to })
-  const protocol = to.startsWith('dns:') ? 'UDP' : 'TCP'
-  const servicePort = service?.ports.find((one) => one.port === port && one.protocol === protocol)
-  return service && servicePort ? backendsOf(service, servicePort, facts) : []
-}
-
-/**
- * A node as a source, with all addresses from which it may connect to pods: its own and those of the CNI's links.
- * @param as another name: '' makes it a node without pods
- */
-export function nodeEnd(name: string, facts: Facts, as = name): End {
-  const own = nodeAddress(name, facts)
-  const ofLinks = (facts.nodes[name]?.network.links ?? [])
-    .filter((link) => link.up && (isFlannelTunnel(link.name) || link.name === 'cilium_host'))
-    .flatMap((link) => link.addresses.map((one) => one.split('/')[0] ?? ''))
-    .filter((one) => isIPv6(one) === isIPv6(own ?? '') && !one.startsWith('fe80:'))
-  return { kind: 'node', name: as, addresses: [...(own === null ? [] : [own]), ...ofLinks] }
-}
-
-/** The same with only its address in Kubernetes. */
-export function hostEnd(name: string, facts: Facts): End {
-  const own = nodeAddress(name, facts)
-  return { kind: 'node', name, addresses: own === null ? [] : [own] }
-}
-
-export interface Backend {
-  end: End
-  port: number
-}
-
-/** The ready pods behind one port of a Service. */
-export function backendsOf(
-  service: Facts['kube']['services'][number],
-  port: Facts['kube']['services'][number]['ports'][number],
-  { kube }: Facts,
-): Backend[] {
-  const target = port.targetPort ?? port.port
-  return podsBehind(kube.pods, service)
-    .filter((pod) => pod.ready && pod.phase === 'Running')
-    .flatMap((pod) => {
-      const named = pod.containerPorts?.find((one) => one.name === target && one.protocol === port.protocol)?.port
-      const number = typeof target === 'number' ? target : named
-      return number === undefined ? [] : [{ end: { kind: 'pod', pod } as const, port: number }]
-    })
-}
 
 /** One verdict for all backends. `allowed` is null if it differs between them. */
 export function commonVerdict(verdicts: readonly Verdict[]): Verdict {

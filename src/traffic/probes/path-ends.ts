@@ -1,17 +1,19 @@
 /** The Services and pods that a path of any kind leads through. Pure. */
 
-import { isIP } from 'node:net'
+import { isIP, isIPv6 } from 'node:net'
 import type { KubePod } from '../../access/kube/facts.ts'
+import type { Service } from '../../access/kube/services.ts'
+import { isFlannelTunnel } from '../../cluster/flannel/names.ts'
+import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { hasEnded } from '../../cluster/pods/readiness.ts'
+import { serviceOfPod } from '../../cluster/pods/turns.ts'
+import { callsBehind } from '../../cluster/policies/translation.ts'
 import type { End, Flow } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { outside } from './exposed-ports.ts'
 import type { TrafficPath } from './facts.ts'
-import { apiBackends, type Backend, backendsOf, nodeEnd, sourceOf } from './pair-policies.ts'
-import { destinationOf, nodeAt, type Path, podOf } from './pairs.ts'
-
-type Service = Facts['kube']['services'][number]
+import { destinationOf, nodeAddress, nodeAt, type Path, podOf } from './pairs.ts'
 
 /** A pair, a traffic path, datagrams, which have `sentBytes`, or a way out, which may have a `flow`. */
 export type AnyPath = Path &
@@ -20,11 +22,52 @@ export type AnyPath = Path &
 export const protocolOf = ({ to, sentBytes }: AnyPath): 'TCP' | 'UDP' =>
   sentBytes !== undefined || to.startsWith('dns:') ? 'UDP' : 'TCP'
 
-/** Of a pod of ServiceLB, as `namespace/name`. */
-export function serviceOfPod({ labels }: KubePod): string | undefined {
-  const label = (key: string) => labels[`svccontroller.k3s.cattle.io/${key}`]
-  return label('svcname') && `${label('svcnamespace')}/${label('svcname')}`
+/** A pod or a node, by its name in a pair. */
+export function sourceOf(facts: Facts, from: string): End | null {
+  if (from.startsWith('node:')) return nodeEnd(from.slice('node:'.length), facts)
+  const pod = podOf(facts, from)
+  return pod ? { kind: 'pod', pod } : null
 }
+
+/**
+ * A node as a source, with all addresses from which it may connect to pods: its own and those of the CNI's links.
+ * @param as another name: '' makes it a node without pods
+ */
+export function nodeEnd(name: string, facts: Facts, as = name): End {
+  const own = nodeAddress(name, facts)
+  const ofLinks = (facts.nodes[name]?.network.links ?? [])
+    .filter((link) => link.up && (isFlannelTunnel(link.name) || link.name === 'cilium_host'))
+    .flatMap((link) => link.addresses.map((one) => one.split('/')[0] ?? ''))
+    .filter((one) => isIPv6(one) === isIPv6(own ?? '') && !one.startsWith('fe80:'))
+  return { kind: 'node', name: as, addresses: [...(own === null ? [] : [own]), ...ofLinks] }
+}
+
+/** The same with only its address in Kubernetes. */
+export function hostEnd(name: string, facts: Facts): End {
+  const own = nodeAddress(name, facts)
+  return { kind: 'node', name, addresses: own === null ? [] : [own] }
+}
+
+export interface Backend {
+  end: End
+  port: number
+}
+
+/** The Service of the API leads to the servers themselves. */
+export function apiBackends(facts: Facts): Backend[] {
+  return serversOf(facts).map((node) => ({
+    end: hostEnd(node.name, facts),
+    port: Number(node.k3s.flags['https-listen-port']?.value ?? 6443),
+  }))
+}
+
+/** The ready pods behind one port of a Service. */
+export const backendsOf = (service: Service, port: Service['ports'][number], { kube }: Facts): Backend[] =>
+  callsBehind(kube, service, [port])
+    .filter(({ to }) => to.pod.ready && to.pod.phase === 'Running')
+    .map(({ to, port }) => ({ end: to, port }))
+
+export const nodeOf = (end: End) => (end.kind === 'pod' ? end.pod.node : end.kind === 'node' ? end.name : null)
 
 /** Who gets a connection. A proxy passes it on to the next hop. */
 export interface Hop {
@@ -86,6 +129,12 @@ export function hopsOf(path: AnyPath, facts: Facts): Hop[] {
     default:
       return [{ backends: [{ end: scheme === 'node' ? nodeEnd(name, facts) : endAt(name, facts), port }] }]
   }
+}
+
+/** From this source to each backend of the path's first hop. */
+export function firstLeg(from: End | null, path: AnyPath, facts: Facts): Flow[] {
+  const [{ backends = [] } = {}] = hopsOf(path, facts)
+  return from === null ? [] : backends.map(({ end, port }) => ({ from, to: end, port, protocol: protocolOf(path) }))
 }
 
 /** Who the first hop may see as the source. */

@@ -1,9 +1,10 @@
 /** What probes must spare: what the inventory excludes, and servers that hold a connection against its client. */
-import type { KubePod } from '../../access/kube/facts.ts'
-import { podsBehind } from '../../access/kube/services.ts'
-import type { Facts } from '../../model/facts/facts.ts'
 
-type Service = Facts['kube']['services'][number]
+import type { KubePod } from '../../access/kube/facts.ts'
+import { podsBehind, type Service } from '../../access/kube/services.ts'
+import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { serviceOfPod } from '../../cluster/pods/turns.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 
 /** A port that a connection passes or ends at. */
 interface Stop {
@@ -36,10 +37,9 @@ const ofServices = ({ kube }: Facts, isMeant: (service: Service, port: Service['
 
 /** ServiceLB's pods pass a connection on to their Service. */
 function throughPod(facts: Facts, pod: KubePod, port: number): Stop[] {
-  const label = (key: string) => pod.labels[`svccontroller.k3s.cattle.io/${key}`]
-  if (label('svcname') === undefined) return ofPod(pod, port)
-  const isItsOwn = ({ namespace, name }: Service) => namespace === label('svcnamespace') && name === label('svcname')
-  return ofServices(facts, (service, one) => isItsOwn(service) && one.port === port)
+  const own = serviceOfPod(pod)
+  if (own === undefined) return ofPod(pod, port)
+  return ofServices(facts, (service, one) => namespacedName(service) === own && one.port === port)
 }
 
 function behind(facts: Facts, to: string, port: number): Stop[] {

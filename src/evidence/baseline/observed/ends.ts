@@ -11,7 +11,7 @@ import { type End, evaluatorOf, type Flow, policiesOf } from '../../../cluster/p
 import { isInCidr } from '../../../model/facts/cidr.ts'
 import type { Facts } from '../../../model/facts/facts.ts'
 import { enforcerOf } from '../../../traffic/probes/candidates.ts'
-import { apiBackends, type Backend, backendsOf } from '../../../traffic/probes/pair-policies.ts'
+import { apiBackends, type Backend, backendsOf } from '../../../traffic/probes/path-ends.ts'
 import { isLongGone, type PodLife, workloadName } from './pod-lives.ts'
 import type { Connection } from './schema.ts'
 
