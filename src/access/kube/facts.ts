@@ -14,10 +14,19 @@ export const publishedAnnotation = 'cni-migrate.io/publishes-unready'
 
 const labels = z.record(z.string(), z.string())
 
-/** What the Kubernetes API says, as far as it is used. Look at `reachable` first: if it is false, all lists are empty. */
 /** Among a pod's `ownNetwork`. */
 export const bandwidthLimit = 'a bandwidth limit'
 
+export const containerPortSchema = z.object({
+  name: z.string().nullable(),
+  port: z.number(),
+  protocol: z.string(),
+  hostPort: z.number().nullable(),
+  /** The only address with this host port. Absent: all, or facts of an older version. */
+  hostIp: z.string().exactOptional(),
+})
+
+/** What the Kubernetes API says, as far as it is used. Look at `reachable` first: if it is false, all lists are empty. */
 export const kubeSchema = z.object({
   reachable: z.boolean(),
   /** Why the API is not reachable. */
@@ -74,18 +83,7 @@ export const kubeSchema = z.object({
       /** TCP host ports. */
       hostPorts: z.array(z.number()),
       /** All container ports, of any protocol. Absent in facts of an older version. */
-      containerPorts: z
-        .array(
-          z.object({
-            name: z.string().nullable(),
-            port: z.number(),
-            protocol: z.string(),
-            hostPort: z.number().nullable(),
-            /** The only address with this host port. Absent: all, or facts of an older version. */
-            hostIp: z.string().exactOptional(),
-          }),
-        )
-        .exactOptional(),
+      containerPorts: z.array(containerPortSchema).exactOptional(),
       /** What it has beyond a plain veth, such as a bandwidth limit. Absent: nothing, or facts of an older version. */
       ownNetwork: z.string().exactOptional(),
       /** It runs gluetun's firewall, or has the right to route. Absent: neither, or facts of an older version. */

@@ -21,7 +21,7 @@ const metadata = clusterMetadata.extend({ namespace: z.string() })
 const conditions = list(z.object({ type: z.string(), status: z.string(), message: z.string().nullish() }))
 type Conditions = z.infer<typeof conditions>
 
-const text = orElse(z.string(), '')
+export const text = orElse(z.string(), '')
 export const containerEnd = z.object({ exitCode: count, reason: text, message: text })
 const state = z
   .object({
@@ -294,7 +294,7 @@ function ownNetworkOf({ metadata: { annotations }, spec: { runtimeClassName } }:
     .join(' and ')
 }
 
-const runningContainers = ({ spec }: Pod) => [
+export const runningContainers = ({ spec }: Pick<Pod, 'spec'>) => [
   ...spec.containers,
   ...spec.initContainers.filter((one) => one.restartPolicy === 'Always'),
 ]
@@ -329,6 +329,14 @@ function isVpnClient(container: Container): boolean {
   return hasRights && !isOff && env.some(({ name }) => vpnClientSetting.test(name))
 }
 
+export const portFacts = (port: Container['ports'][number]) => ({
+  name: port.name ?? null,
+  port: port.containerPort,
+  protocol: port.protocol ?? 'TCP',
+  hostPort: port.hostPort || null,
+  ...(port.hostPort && port.hostIP ? { hostIp: port.hostIP } : {}),
+})
+
 export function podFacts(one: Pod): KubeFacts['pods'][number] {
   const all = one.spec.containers.flatMap((container) => container.ports)
   const ports = all.filter((port) => (port.protocol ?? 'TCP') === 'TCP')
@@ -357,13 +365,7 @@ export function podFacts(one: Pod): KubeFacts['pods'][number] {
     labels: one.metadata.labels,
     ports: ports.map((port) => port.containerPort),
     hostPorts: ports.flatMap((port) => (port.hostPort ? [port.hostPort] : [])),
-    containerPorts: all.map((port) => ({
-      name: port.name ?? null,
-      port: port.containerPort,
-      protocol: port.protocol ?? 'TCP',
-      hostPort: port.hostPort || null,
-      ...(port.hostPort && port.hostIP ? { hostIp: port.hostIP } : {}),
-    })),
+    containerPorts: all.map(portFacts),
     ...(ownNetwork === '' ? {} : { ownNetwork }),
     ...(managesNetwork && { managesNetwork }),
     ...(inlineVolumes.length > 0 && { inlineVolumes }),

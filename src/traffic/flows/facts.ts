@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { containerPortSchema } from '../../access/kube/facts.ts'
 import type { NodeFacts } from '../../model/facts/facts.ts'
 import type { Egress } from '../probes/facts.ts'
 
@@ -62,14 +63,7 @@ export const flowsSchema = z.object({
       z.string(),
       z.object({
         labels: z.record(z.string(), z.string()),
-        ports: z.array(
-          z.object({
-            name: z.string().nullable(),
-            port: z.number(),
-            protocol: z.string(),
-            hostPort: z.number().nullable(),
-          }),
-        ),
+        ports: z.array(containerPortSchema.omit({ hostIp: true })),
       }),
     )
     .exactOptional(),

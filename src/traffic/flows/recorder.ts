@@ -2,6 +2,7 @@
 import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { KubeFacts } from '../../access/kube/facts.ts'
+import * as objects from '../../access/kube/objects.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Operation } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -64,23 +65,7 @@ async function readCronJobs(kube: KubeApi): Promise<Flows['cronJobs']> {
   return Object.fromEntries(entries)
 }
 
-const containerPort = z
-  .object({
-    name: z.string().nullable().default(null),
-    containerPort: z.number(),
-    protocol: z.string().default('TCP'),
-    hostPort: z.number().nullable().default(null),
-  })
-  .transform(({ containerPort: port, ...rest }) => ({ port, ...rest }))
-const containers = z
-  .array(z.object({ restartPolicy: z.string().nullish(), ports: z.array(containerPort).default([]) }))
-  .default([])
-const podSpec = z.object({
-  hostNetwork: z.boolean().default(false),
-  containers,
-  initContainers: containers,
-})
-const controllerSpec = z.object({ template: template.extend({ spec: podSpec }) })
+const controllerSpec = z.object({ template: template.extend({ spec: objects.pod.shape.spec }) })
 
 /** As each kind would name a pod. */
 const podNames: Readonly<Record<string, (name: string) => string>> = {
@@ -95,8 +80,8 @@ export async function readWorkloads(kube: KubeApi): Promise<Pick<Flows, 'cronJob
     (await kube.list({ apiVersion: 'apps/v1', kind })).flatMap(({ metadata: { namespace = '', name }, spec }) => {
       const pod = controllerSpec.safeParse(spec).data?.template
       if (pod === undefined || pod.spec.hostNetwork) return []
-      const sidecars = pod.spec.initContainers.filter(({ restartPolicy }) => restartPolicy === 'Always')
-      const ports = [...pod.spec.containers, ...sidecars].flatMap((one) => one.ports)
+      const declared = objects.runningContainers(pod).flatMap((one) => one.ports.map(objects.portFacts))
+      const ports = declared.map(({ hostIp: _, ...port }) => port)
       return [[flowNameOf({ namespace, name: podName(name) }), { labels: pod.metadata.labels, ports }] as const]
     })
   const [cronJobs, lists] = await Promise.all([readCronJobs(kube), Promise.all(Object.entries(podNames).map(ofKind))])

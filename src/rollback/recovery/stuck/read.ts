@@ -1,15 +1,11 @@
 import { z } from 'zod'
 import { type KubeApi, objectPath } from '../../../access/kube/api.ts'
 import { KubeError } from '../../../access/kube/errors.ts'
-import { list, objectName, timeMs } from '../../../access/kube/objects.ts'
+import { containerStatuses, list, objectName, text, timeMs } from '../../../access/kube/objects.ts'
 import { listOf } from '../../../access/kube/read.ts'
 import { FailedError } from '../../../base/errors.ts'
 import type { Remaining, StuckFacts, StuckNamespace, StuckPod } from './facts.ts'
 
-const text = z
-  .string()
-  .nullish()
-  .transform((value) => value ?? '')
 const conditionsSchema = list(z.object({ type: z.string(), status: z.string(), reason: text, message: text }))
 
 /**
@@ -26,14 +22,8 @@ export async function readStuck(api: KubeApi): Promise<StuckFacts> {
   }
 }
 
-const stateSchema = z.object({
-  waiting: z.object({ reason: z.string().nullish(), message: z.string().nullish() }).nullish(),
-  running: z.unknown().optional(),
-  terminated: z.object({ reason: z.string().nullish() }).nullish(),
-})
 /** The reason that a kubelet gives after a restart to containers that it cannot find. */
 const lostReason = 'ContainerStatusUnknown'
-const containersSchema = list(z.object({ state: stateSchema.nullish(), lastState: stateSchema.nullish() }))
 
 const podSchema = z.object({
   metadata: z.object({
@@ -54,8 +44,8 @@ const podSchema = z.object({
     message: z.string().nullish(),
     startTime: z.string().nullish(),
     conditions: conditionsSchema,
-    initContainerStatuses: containersSchema,
-    containerStatuses: containersSchema,
+    initContainerStatuses: containerStatuses,
+    containerStatuses,
   }),
 })
 
