@@ -7,8 +7,8 @@ import { namespacedName } from '../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../cluster/pods/turns.ts'
 import { changesWithout, ruleName } from '../cluster/policies/cilium-rules.ts'
 import { comparePolicies, type PolicyDifference } from '../cluster/policies/compare.ts'
-import { isAlive } from '../cluster/policies/ends.ts'
 import { ciliumOf } from '../cluster/policies/enforcers.ts'
+import { inFlannelRanges } from '../cluster/policies/node-addresses.ts'
 import { onceSelecting, withoutPods } from '../cluster/policies/waiting.ts'
 import { isOn } from '../cluster/values/paths.ts'
 import type { Finding } from '../engine/model.ts'
@@ -32,19 +32,8 @@ function ownPoliciesEnd({ kube }: Facts): Finding[] {
   )
 }
 
-/** Each pod gets an address of its node's range, unless it has one. */
-function withFlannelsAddresses(facts: Facts): Facts {
-  const ranges = new Map(facts.kube.nodes.map(({ name, podCidr }) => [name, podCidr]))
-  const pods = facts.kube.pods.map((pod) => {
-    const range = ranges.get(pod.node ?? '')
-    if (!range || !isAlive(pod) || isInCidr(pod.ip, range)) return pod
-    return { ...pod, ip: range.replace(/(\d*)\/\d+$/, (_, first) => `${Number(first) + 2}`) }
-  })
-  return { ...facts, kube: { ...facts.kube, pods } }
-}
-
 export function differencesOnFlannel(given: Facts): PolicyDifference[] {
-  const facts = withFlannelsAddresses(given)
+  const facts = inFlannelRanges(given)
   const compare = (then: Facts) => comparePolicies(then, ciliumOf(given))
   return [...compare(facts).differences, ...onceSelecting(facts, withoutPods(facts, facts.kube.policies), compare)]
 }

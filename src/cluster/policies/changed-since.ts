@@ -4,7 +4,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { flowNameOf } from '../pods/workload.ts'
-import { ruleName, selects, sidesOf } from './cilium-rules.ts'
+import { policiesAtEnds, ruleName, selects, sidesOf } from './cilium-rules.ts'
 import { ciliumOf, kubeRouter } from './enforcers.ts'
 import { type End, evaluatorOf, type Flow } from './verdict.ts'
 
@@ -33,7 +33,7 @@ const listed = (names: readonly string[]): string => firstFew([...new Set(names)
 export function closedSince(before: Facts, now: Facts): (flows: readonly Flow[]) => string | null {
   const enforcers = now.kube.cilium.config ? [kubeRouter, ciliumOf(now)] : [kubeRouter]
   const evaluators = enforcers.map((one) => ({ was: evaluatorOf(before.kube, one), is: evaluatorOf(now.kube, one) }))
-  const { selecting } = evaluatorOf(now.kube)
+  const judge = evaluatorOf(now.kube)
   const { added, removed } = changedRules(before, now)
   const earlier = new Map(
     [flowNameOf, namespacedName].flatMap((key) => before.kube.pods.map((pod) => [key(pod), pod] as const)),
@@ -53,15 +53,12 @@ export function closedSince(before: Facts, now: Facts): (flows: readonly Flow[])
     )
 
   return (flows) => {
-    const policies = flows
-      .filter(isNewlyDenied)
-      .flatMap(sidesOf)
-      .flatMap(([end, direction]) => (end.kind === 'pod' ? selecting(end.pod, direction) : []))
+    const policies = policiesAtEnds(judge, flows.filter(isNewlyDenied))
     if (policies.length > 0)
-      return `After a change that you made, NetworkPolicies forbid that traffic: ${listed(policies.map(namespacedName))}`
+      return `After a change that you made, NetworkPolicies forbid that traffic: ${listed(policies)}`
     const rules = flows.flatMap(sidesOf).flatMap(([end, direction]) => {
       // Beside a NetworkPolicy, a rule that denies nothing can only allow more.
-      const isIsolated = end.kind === 'pod' && selecting(end.pod, direction).length > 0
+      const isIsolated = end.kind === 'pod' && judge.selecting(end.pod, direction).length > 0
       const tighter = added.filter(({ denies }) => !isIsolated || denies.includes(direction))
       return [...tighter, ...removed].filter((rule) => selects(now.kube, rule, end, direction))
     })

@@ -4,9 +4,10 @@ import type { CiliumRule } from '../../access/kube/cilium-policy.ts'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
+import { namespacedName } from '../pods/namespaced-name.ts'
 import { hasEnded } from '../pods/readiness.ts'
 import { flowNameOf } from '../pods/workload.ts'
-import { type Direction, type End, type Flow, matches, policiesOf } from './verdict.ts'
+import { type Direction, type End, type Evaluator, type Flow, matches, policiesOf } from './verdict.ts'
 
 type Kube = Facts['kube']
 
@@ -45,6 +46,12 @@ export const sidesOf = ({ from, to }: Flow): [End, Direction][] => [
   [from, 'Egress'],
   [to, 'Ingress'],
 ]
+
+/** The NetworkPolicies that select an end of these connections, as `namespace/name`. */
+export const policiesAtEnds = ({ selecting }: Evaluator, flows: readonly Flow[]): string[] =>
+  flows
+    .flatMap(sidesOf)
+    .flatMap(([end, way]) => (end.kind === 'pod' ? selecting(end.pod, way).map(namespacedName) : []))
 
 /** If so, NetworkPolicies alone do not tell whether it connects. */
 export const isUnderRules = (kube: Kube, flow: Flow, rules: readonly CiliumRule[] = kube.cilium.rules ?? []): boolean =>

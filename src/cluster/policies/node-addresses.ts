@@ -1,6 +1,6 @@
 /** The addresses by which a policy's ipBlock can name a node today. Pure. */
 import { isIP } from 'node:net'
-import { freeAddressIn } from '../../model/facts/cidr.ts'
+import { freeAddressIn, isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { backendOf, flannelAddress } from '../flannel/network.ts'
 
@@ -17,6 +17,17 @@ export function senderAddress(facts: Facts, node: Node): string {
 
 /** The second address of a node's pod range, which ends in .1 only if the range begins at .0. */
 export const gatewayOf = (podCidr: string): string => freeAddressIn(podCidr, [podCidr.replace(/\/.*/, '')]) ?? ''
+
+/** A move may have given the pods another range. An ipBlock that has flannel's ranges still means all pods. */
+export function inFlannelRanges(facts: Facts): Facts {
+  const ranges = new Map(facts.kube.nodes.map(({ name, podCidr }) => [name, podCidr]))
+  const pods = facts.kube.pods.map((pod) => {
+    const range = ranges.get(pod.node ?? '')
+    if (!range || pod.ip === null || pod.hostNetwork || isInCidr(pod.ip, range)) return pod
+    return { ...pod, ip: freeAddressIn(range, [range.replace(/\/.*/, ''), gatewayOf(range)]) }
+  })
+  return { ...facts, kube: { ...facts.kube, pods } }
+}
 
 /** Cilium takes these for the node too, also behind a cloud's NAT. */
 export const externalIpsOf = (node: NodeFacts | undefined): string[] =>

@@ -3,7 +3,6 @@
 import type { NodePolicy } from '../../access/kube/correction.ts'
 import type { LabelSelector } from '../../access/kube/policy-spec.ts'
 import type { Finding } from '../../engine/model.ts'
-import { freeAddressIn, isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { about, harmTo, withAccepted } from '../../model/steps/finding.ts'
@@ -11,7 +10,7 @@ import { namespacedName } from '../pods/namespaced-name.ts'
 import { doubtfulPeers } from './doubtful-peers.ts'
 import { endsOf, type Port, portFinder } from './ends.ts'
 import { ciliumOf } from './enforcers.ts'
-import { gatewayOf } from './node-addresses.ts'
+import { inFlannelRanges } from './node-addresses.ts'
 import { correctionsAreProtected } from './protection.ts'
 import {
   type Direction,
@@ -36,17 +35,6 @@ const portsOf = ({ toPorts }: Pick<NodePolicy['spec']['egress'][number], 'toPort
   (toPorts?.flatMap(({ ports }) => ports) ?? [{ port: '0', protocol: 'TCP' }]).flatMap(({ port, protocol }) =>
     /^\d+$/.test(port) ? { port: Number(port) || 1, protocol: protocol as Port['protocol'] } : [],
   )
-
-/** A move may have given the pods another range. An ipBlock that has flannel's ranges still means all pods. */
-function inFlannelRanges(facts: Facts): Facts {
-  const ranges = new Map(facts.kube.nodes.map(({ name, podCidr }) => [name, podCidr]))
-  const pods = facts.kube.pods.map((pod) => {
-    const range = ranges.get(pod.node ?? '')
-    if (!range || pod.ip === null || pod.hostNetwork || isInCidr(pod.ip, range)) return pod
-    return { ...pod, ip: freeAddressIn(range, [range.replace(/\/.*/, ''), gatewayOf(range)]) }
-  })
-  return { ...facts, kube: { ...facts.kube, pods } }
-}
 
 const check = about('corrections-current', "the run's corrections still fit your policies")
 

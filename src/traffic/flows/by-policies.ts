@@ -8,6 +8,7 @@ import { isOfServiceLb, serviceOfPod } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { addressesOf, linksOfHost } from '../../cluster/policies/bound-listeners.ts'
 import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../../cluster/policies/checks.ts'
+import { policiesAtEnds } from '../../cluster/policies/cilium-rules.ts'
 import { decidersOf, reasonFinder } from '../../cluster/policies/compare.ts'
 import { blocksOf, isAlive, rangesOf } from '../../cluster/policies/ends.ts'
 import { ciliumOn, type Enforcer } from '../../cluster/policies/enforcers.ts'
@@ -228,11 +229,7 @@ export function lossFinder(facts: Facts, settings: CiliumSettings, datapath: Dat
   /** From each node, as it masquerades a client. */
   const fromNodes = (flow: Flow): Flow[] =>
     kube.nodes.map((node) => ({ ...flow, from: { kind: 'node', name: '', addresses: [senderAddress(facts, node)] } }))
-  const selecting = ({ from, to }: Flow): string =>
-    named([
-      ...(from.kind === 'pod' ? later.selecting(from.pod, 'Egress') : []),
-      ...(to.kind === 'pod' ? later.selecting(to.pod, 'Ingress') : []),
-    ])
+  const selecting = (flow: Flow): string => firstFew(policiesAtEnds(later, [flow]))
 
   function betweenEnds(flow: Flow, { masqueraded, client, service, via, callsOwnNode }: RecordedFlow): Cause | null {
     // The Service decides as it is now. A recording, and conntrack, keep connections from before an edit.

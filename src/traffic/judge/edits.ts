@@ -2,10 +2,9 @@
 import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import { openingName } from '../../cluster/firewall/served-ports.ts'
-import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { kubeRouterEnforces } from '../../cluster/policies/checks.ts'
-import { sidesOf } from '../../cluster/policies/cilium-rules.ts'
+import { policiesAtEnds } from '../../cluster/policies/cilium-rules.ts'
 import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { evaluatorOf, policyVerdict } from '../../cluster/policies/verdict.ts'
 import { policySkippedOnce } from '../../cluster/values/known-faults.ts'
@@ -33,10 +32,7 @@ export function whyForbidden(path: AnyPath, now: Facts): string | null {
     (flows) => flows.length > 0 && flows.every((flow) => judge.verdict(flow).allowed === false),
   )
   if (denied === undefined) return null
-  const selecting = denied
-    .flatMap(sidesOf)
-    .flatMap(([end, direction]) => (end.kind === 'pod' ? judge.selecting(end.pod, direction) : []))
-  return `NetworkPolicies forbid it: ${firstFew([...new Set(selecting.map(namespacedName))].sort())}`
+  return `NetworkPolicies forbid it: ${firstFew([...new Set(policiesAtEnds(judge, denied))].sort())}`
 }
 
 function ofPair(pair: Tried<'pair'>, before: Facts, now: Facts): Edit | null {
