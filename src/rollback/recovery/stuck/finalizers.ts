@@ -6,7 +6,15 @@ import { firstFew } from '../../../model/steps/finding.ts'
 import { waitFor } from '../../../model/steps/wait-for.ts'
 import type { World } from '../../../model/steps/world.ts'
 import { readStuck } from './read.ts'
-import { type HeldObject, heldByFinalizers, isBuiltIn, isEmpty, stuckNamespaces, titleOf } from './stuck.ts'
+import {
+  type HeldObject,
+  heldByFinalizers,
+  isBuiltIn,
+  isEmpty,
+  stuckNamespaces,
+  titleOf,
+  withObjects,
+} from './stuck.ts'
 
 const reads = ['stuck', 'kube', 'sandboxes', 'containers'] as const
 
@@ -47,24 +55,13 @@ export const stuckFinalizersRemoved: Operation<Facts, World, MayRemove, Finalize
     return objects.length === 0 ? null : { objects }
   },
   predict(facts, _target, { objects }) {
-    if (!facts.stuck) return facts
     const removed = new Map(objects.map(({ uid, finalizers }) => [uid, finalizers]))
-    const after = <T extends { uid: string; finalizers: string[] }>(all: readonly T[]): T[] =>
-      all.flatMap((object) => {
-        const gone = removed.get(object.uid)
-        if (gone === undefined) return [object]
-        const finalizers = object.finalizers.filter((one) => !gone.includes(one))
-        return finalizers.length === 0 ? [] : [{ ...object, finalizers }]
-      })
-    const { pods, namespaces } = facts.stuck
-    return {
-      ...facts,
-      stuck: {
-        ...facts.stuck,
-        pods: after(pods),
-        namespaces: namespaces.map((namespace) => ({ ...namespace, remaining: after(namespace.remaining) })),
-      },
-    }
+    return withObjects(facts, (object) => {
+      const gone = removed.get(object.uid)
+      if (gone === undefined) return object
+      const finalizers = object.finalizers.filter((one) => !gone.includes(one))
+      return finalizers.length === 0 ? [] : { ...object, finalizers }
+    })
   },
   mayShrink: true,
   fingerprint: ({ objects }) =>

@@ -9,7 +9,7 @@ import { waitFor } from '../../../model/steps/wait-for.ts'
 import type { World } from '../../../model/steps/world.ts'
 import { stopSandboxes } from '../../../moves/pod-restart/recreate.ts'
 import type { StuckPod } from './facts.ts'
-import { describePod, remedyOf, stuckPods } from './stuck.ts'
+import { describePod, remedyOf, stuckPods, withObjects } from './stuck.ts'
 
 const reads = ['stuck', 'kube', 'sandboxes', 'containers'] as const
 
@@ -92,23 +92,13 @@ export const stuckPodsDeleted: Operation<Facts, World, { owned: boolean }, PodsC
     return pods.length === 0 ? null : { pods }
   },
   predict(facts, _target, change) {
-    if (!facts.stuck) return facts
     const uids = new Set(change.pods.map(({ uid }) => uid))
-    const held = new Set(facts.stuck.pods.filter(({ finalizers }) => finalizers.length > 0).map(({ uid }) => uid))
-    const isGone = ({ uid }: { uid: string }) => uids.has(uid) && !held.has(uid)
-    return {
-      ...facts,
-      stuck: {
-        ...facts.stuck,
-        pods: facts.stuck.pods
-          .filter((pod) => !isGone(pod))
-          .map((pod) => (uids.has(pod.uid) ? { ...pod, dueMs: pod.dueMs ?? 0, graceSeconds: 0 } : pod)),
-        namespaces: facts.stuck.namespaces.map((namespace) => ({
-          ...namespace,
-          remaining: namespace.remaining.filter((object) => !isGone(object)),
-        })),
-      },
-    }
+    const held = new Set(facts.stuck?.pods.filter(({ finalizers }) => finalizers.length > 0).map(({ uid }) => uid))
+    return withObjects(facts, (one) => {
+      if (!uids.has(one.uid)) return one
+      if (!held.has(one.uid)) return []
+      return 'phase' in one ? { ...one, dueMs: one.dueMs ?? 0, graceSeconds: 0 } : one
+    })
   },
   mayShrink: true,
   fingerprint: (change) => change.pods.map((pod) => `${namespacedName(pod)} ${pod.uid}`).sort(),

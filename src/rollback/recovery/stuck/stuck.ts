@@ -57,6 +57,13 @@ export function stuckPods(facts: Facts): { pod: StuckPod; why: string }[] {
 export const stuckNamespaces = (facts: Facts): StuckNamespace[] =>
   (facts.stuck?.namespaces ?? []).filter(({ dueMs }) => isOverdue(facts, dueMs))
 
+/** Changes each stuck pod, and each object in a stuck namespace. `after` gives [] for one that is gone. */
+export function withObjects(facts: Facts, after: <One extends StuckPod | Remaining>(object: One) => One | []): Facts {
+  if (!facts.stuck) return facts
+  const namespaces = facts.stuck.namespaces.map((one) => ({ ...one, remaining: one.remaining.flatMap(after) }))
+  return { ...facts, stuck: { ...facts.stuck, pods: facts.stuck.pods.flatMap(after), namespaces } }
+}
+
 /** An API that can't be read does not mean that nothing is stuck. */
 export const isNothingStuck = ({ facts }: { facts: Facts }): boolean =>
   facts.kube.reachable && facts.stuck?.error === null && stuckPods(facts).length + stuckNamespaces(facts).length === 0
