@@ -19,6 +19,7 @@ import { triedExceptions } from './exceptions.ts'
 import { apiServers } from './node-addresses.ts'
 import { familiesOf } from './ranges.ts'
 import {
+  atNode,
   type Direction,
   directions,
   type End,
@@ -111,7 +112,7 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const allowingApi = (flow: Flow, among: typeof servers): Policy[] =>
     (flow.from.kind === 'pod' ? evaluators.today.selecting(flow.from.pod, 'Egress') : []).filter((policy) =>
       among.some(({ name, address, port }) =>
-        evaluators.today.admits(policy, 'Egress', { ...flow, to: { kind: 'node', name, addresses: [address] }, port }),
+        evaluators.today.admits(policy, 'Egress', { ...flow, to: atNode(name, address), port }),
       ),
     )
 
@@ -195,12 +196,7 @@ function atListener(
   { node, address, port, protocol, usual, isShared, guess }: BoundListener,
   policies: readonly Policy[],
 ): Differing | null {
-  const at = (one: string): Flow => ({
-    from,
-    to: { kind: 'node', name: node, addresses: [one] },
-    port,
-    protocol,
-  })
+  const at = (one: string): Flow => ({ from, to: atNode(node, one), port, protocol })
   const flows = [address, ...usual].map(at)
   const opens = flows.some((flow) => later.verdict(flow).allowed)
   if (opens === today.verdict(at(address)).allowed) return null

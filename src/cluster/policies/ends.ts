@@ -5,7 +5,16 @@ import { rangeFinder } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { workloadTitle } from '../pods/workload.ts'
 import { apiServers, externalIpsOf, gatewayOf, senderAddress, translatedPorts } from './node-addresses.ts'
-import { type Block, blocksIn, type Direction, type End, evaluatorOf, type Flow, type Policy } from './verdict.ts'
+import {
+  atNode,
+  type Block,
+  blocksIn,
+  type Direction,
+  type End,
+  evaluatorOf,
+  type Flow,
+  type Policy,
+} from './verdict.ts'
 
 /** The ends of connections that a comparison of policies tries: one for everything that no policy can tell apart. */
 
@@ -77,8 +86,7 @@ const otherEnds = ({ nodes }: Facts['kube'], addresses: readonly string[]): End[
 export function endsOf(facts: Facts, addresses: readonly string[]): Record<Direction, End[]> {
   const { kube } = facts
   const common = [...representatives(kube).map((pod): End => ({ kind: 'pod', pod })), ...otherEnds(kube, addresses)]
-  const node = (name: string, address: string): End[] =>
-    address === '' ? [] : [{ kind: 'node', name, addresses: [address] }]
+  const node = (name: string, address: string): End[] => (address === '' ? [] : [atNode(name, address)])
   const servers = apiServers(facts)
   const calledAt = ({ name, internalIp }: Facts['kube']['nodes'][number]) =>
     new Set([

@@ -26,7 +26,7 @@ import { senderAddress, translatedPorts } from './node-addresses.ts'
 import { refusingPolicies, sameClients } from './outside-clients.ts'
 import { familiesOf } from './ranges.ts'
 import { type PodCall, portsOfNodes } from './translation.ts'
-import { type Direction, type Evaluator, evaluatorOf, type Flow, refusersOf } from './verdict.ts'
+import { atNode, type Direction, type Evaluator, evaluatorOf, type Flow, refusersOf } from './verdict.ts'
 import { podsByWorkload } from './waiting.ts'
 
 type RecordedFlow = NonNullable<Facts['flows']>['flows'][number]
@@ -99,10 +99,7 @@ export function unjudgedRules(facts: Facts, service: Service, caller: KubePod): 
 export const notJudged =
   "migrate does not judge policies of Cilium's own kinds. If they allow the call, accept the name"
 
-const fromNode = (name: string, address: string, call: PodCall): Flow => ({
-  ...call,
-  from: { kind: 'node', name, addresses: [address] },
-})
+const fromNode = (name: string, address: string, call: PodCall): Flow => ({ ...call, from: atNode(name, address) })
 
 /** Cilium's policies as they are, or as the move leaves them. */
 function judgeOf(facts: Facts, { cilium }: Inventory): Evaluator {

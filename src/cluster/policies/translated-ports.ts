@@ -16,7 +16,7 @@ import { representatives } from './ends.ts'
 import { ciliumOn } from './enforcers.ts'
 import { apiServers, externalIpsOf } from './node-addresses.ts'
 import { type Call, callOf, callsBehind, portsOfNodes } from './translation.ts'
-import { type End, evaluatorOf } from './verdict.ts'
+import { atNode, type End, evaluatorOf } from './verdict.ts'
 import { podFor, withoutPods } from './waiting.ts'
 
 /** A port that leads to pods. */
@@ -29,8 +29,6 @@ interface Entrance {
   behind: Call[]
 }
 
-const nodeAt = (name: string, address: string): End => ({ kind: 'node', name, addresses: [address] })
-
 /** An address on a node's interface, such as one of ServiceLB or kube-vip, is that node to Cilium. */
 function endsAt({ kube, nodes }: Facts, address: string): End[] {
   const holder = kube.nodes.find(
@@ -39,7 +37,7 @@ function endsAt({ kube, nodes }: Facts, address: string): End[] {
   )
   if (holder === undefined) return [{ kind: 'address', address }]
   const own = (address.includes(':') ? holder.internalIp6 : holder.internalIp) ?? address
-  const node = nodeAt(holder.name, own)
+  const node = atNode(holder.name, own)
   // The pods of other nodes take a virtual address for one outside.
   return own === address ? [node] : [node, { kind: 'address', address }]
 }
@@ -65,8 +63,8 @@ const atNodes = ({ kube }: Facts): Entrance[] =>
     return {
       name: `${name}:${called.port}`,
       // Where two nodes serve the port, a pod that may call it reaches the same pods today, at the other node.
-      translated: serving.length > 1 ? [] : serving.map((node) => callOf(nodeAt(node.name, node.internalIp), called)),
-      remote: kube.nodes.length > 1 ? serving.map(({ internalIp }) => callOf(nodeAt('', internalIp), called)) : [],
+      translated: serving.length > 1 ? [] : serving.map((node) => callOf(atNode(node.name, node.internalIp), called)),
+      remote: kube.nodes.length > 1 ? serving.map(({ internalIp }) => callOf(atNode('', internalIp), called)) : [],
       behind,
     }
   })

@@ -22,6 +22,8 @@ export type End =
   | { kind: 'node'; name: string; addresses: readonly string[] }
   | { kind: 'address'; address: string }
 
+export const atNode = (name: string, address: string): End => ({ kind: 'node', name, addresses: [address] })
+
 export interface Flow {
   from: End
   to: End

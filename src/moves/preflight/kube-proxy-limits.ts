@@ -32,6 +32,7 @@ import {
   about,
   type Check,
   firstFew,
+  harmTo,
   namesOf,
   newSince,
   onlyWarning,
@@ -328,15 +329,10 @@ export function limitsWithoutKubeProxy(facts: Facts, values: Values, version: st
 
 /** With kube-proxy, `distributionOutlivesKubeProxy` names these. */
 function hintsEnd({ kube }: Facts, start: Values, end: Values): Finding[] {
-  const hinted = kube.services.filter(({ distribution }) => distribution !== undefined)
-  if (hinted.length === 0 || !isOn(start, serviceTopology) || isOn(end, serviceTopology)) return []
-  return [
-    noLimit.harms(
-      namesOf('distribution-ends', hinted.map(namespacedName)),
-      `with these values, Cilium ignores trafficDistribution and topology hints: ${named(hinted)}`,
-      `keep ${serviceTopology} as it is`,
-    ),
-  ]
+  if (!isOn(start, serviceTopology) || isOn(end, serviceTopology)) return []
+  const hinted = kube.services.filter(({ distribution }) => distribution !== undefined).map(namespacedName)
+  const what = 'with these values, Cilium ignores trafficDistribution and topology hints'
+  return harmTo(noLimit, 'distribution-ends', hinted, what, `keep ${serviceTopology} as it is`)
 }
 
 /** For a Cilium that has replaced kube-proxy: the limits that apply with the values at the end, and not with those at the start. */

@@ -7,7 +7,7 @@ import { afterMove } from '../../cluster/policies/corrections.ts'
 import { isAlive } from '../../cluster/policies/ends.ts'
 import { ciliumOn } from '../../cluster/policies/enforcers.ts'
 import { withCorrectionsToCome } from '../../cluster/policies/move-checks.ts'
-import { evaluatorOf, type Flow, matches } from '../../cluster/policies/verdict.ts'
+import { atNode, evaluatorOf, type Flow, matches } from '../../cluster/policies/verdict.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
@@ -136,14 +136,7 @@ function policiesClosingCache(facts: Facts, { cilium }: Inventory): string[] {
     (cacheLinkOf(facts.nodes[pod.node ?? ''])?.addresses ?? [])
       .map((one) => one.replace(/\/.*/, ''))
       .filter((address) => !clusterIps.includes(address) && !address.startsWith('fe80:'))
-      .map(
-        (address): Flow => ({
-          from: { kind: 'pod', pod },
-          to: { kind: 'node', name: '', addresses: [address] },
-          port: 53,
-          protocol: 'UDP',
-        }),
-      ),
+      .map((address): Flow => ({ from: { kind: 'pod', pod }, to: atNode('', address), port: 53, protocol: 'UDP' })),
   )
   const lost = queries.filter((one) => judges.today.verdict(one).allowed && !judges.later.verdict(one).allowed)
   return [...new Set(lost.flatMap((one) => [...decidersOf(judges, one)].map(namespacedName)))]

@@ -9,7 +9,7 @@ import { flowNameOf } from '../../cluster/pods/workload.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
-import { about, type Check, firstFew, namesOf, orFine } from '../../model/steps/finding.ts'
+import { about, type Check, firstFew, harmTo, namesOf, orFine } from '../../model/steps/finding.ts'
 import { notRead } from './pod-checks.ts'
 
 const longhorn = 'driver.longhorn.io'
@@ -140,14 +140,8 @@ export function nfsThroughServices(facts: Facts): Finding[] {
   const found = notRead(nfsKept, facts, 'PersistentVolume').map((one) =>
     faulty.length > 0 ? one : nfsKept.unsure(one.detail, one.fix),
   )
-  if (hanging.length > 0)
-    found.push(
-      nfsKept.harms(
-        namesOf('volume-hangs', claimsOf(hanging)),
-        `the servers of these volumes are Services, and the kernel of ${nodes} lacks the fix for cilium#21541. Without kube-proxy, their mounts hang once the server's pod is replaced: ${firstFew(claimsOf(hanging))}`,
-        fix,
-      ),
-    )
+  const hangs = `the servers of these volumes are Services, and the kernel of ${nodes} lacks the fix for cilium#21541. Without kube-proxy, their mounts hang once the server's pod is replaced`
+  found.push(...harmTo(nfsKept, 'volume-hangs', claimsOf(hanging), hangs, fix))
   if (doubtful.length > 0)
     found.push(
       nfsKept.warns(

@@ -14,7 +14,7 @@ import { blocksOf, isAlive, rangesOf } from '../../cluster/policies/ends.ts'
 import { ciliumOn, type Enforcer } from '../../cluster/policies/enforcers.ts'
 import { apiServers, externalIpsOf, senderAddress } from '../../cluster/policies/node-addresses.ts'
 import { stranger } from '../../cluster/policies/outside-clients.ts'
-import { type End, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
+import { atNode, type End, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
 import { servesServices } from '../../cluster/values/datapath.ts'
 import { isNative } from '../../cluster/values/ends.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
@@ -47,7 +47,7 @@ export function connectionFinder({ policies }: Facts['kube'], podsOf: PodsOf) {
   function endsOf(end: FlowEnd, { ipv6, range: known }: Asked): End[] {
     if (end.kind === 'workload')
       return podsOf(end.name).map((pod) => ({ kind: 'pod', pod: ipv6 ? { ...pod, ip: pod.ip6 ?? null } : pod }))
-    if (end.kind === 'node') return [{ kind: 'node', name: '', addresses: [end.address] }]
+    if (end.kind === 'node') return [atNode('', end.address)]
     if (known !== undefined) return [{ kind: 'address', address: known }]
     // Only the network was kept. If a policy names a host of it, that is likely the one.
     const range = ranges.find((cidr) => isInCidr(cidr, end.name)) ?? end.name
@@ -98,7 +98,7 @@ function translator(
   const { kube } = facts
   const connectionsOf = connectionFinder(kube, podsOf)
   const [servers, running] = [apiServers(facts), Map.groupBy(kube.pods, flowNameOf)]
-  const nodes = kube.nodes.map(({ name, internalIp }): End => ({ kind: 'node', name, addresses: [internalIp] }))
+  const nodes = kube.nodes.map(({ name, internalIp }) => atNode(name, internalIp))
   const ofNodes = new Set([
     ...kube.nodes.flatMap(({ internalIp, internalIp6 }) => [internalIp, internalIp6]),
     ...Object.values(facts.nodes).flatMap(externalIpsOf),
@@ -156,10 +156,7 @@ function translator(
       .filter((one) => (front ? one === front.address : one.includes(':') === (ipv6 ?? false)))
       // Cilium translates these itself.
       .filter((one) => !service.externalIps?.includes(one))
-      .map(
-        (address): End =>
-          ofNodes.has(address) ? { kind: 'node', name: '', addresses: [address] } : { kind: 'address', address },
-      )
+      .map((address): End => (ofNodes.has(address) ? atNode('', address) : { kind: 'address', address }))
     const leading = service.ports.filter(
       ({ targetPort }) =>
         (portsOf(connection.to).find(({ name }) => name === targetPort)?.port ?? targetPort) === connection.port,
@@ -228,7 +225,7 @@ export function lossFinder(facts: Facts, settings: CiliumSettings, datapath: Dat
   const isRefused = (flow: Flow) => later.verdict(flow).allowed === false
   /** From each node, as it masquerades a client. */
   const fromNodes = (flow: Flow): Flow[] =>
-    kube.nodes.map((node) => ({ ...flow, from: { kind: 'node', name: '', addresses: [senderAddress(facts, node)] } }))
+    kube.nodes.map((node) => ({ ...flow, from: atNode('', senderAddress(facts, node)) }))
   const selecting = (flow: Flow): string => firstFew(policiesAtEnds(later, [flow]))
 
   function betweenEnds(flow: Flow, { masqueraded, client, service, via, callsOwnNode }: RecordedFlow): Cause | null {

@@ -9,7 +9,7 @@ import { isServiceLbGoing } from '../../cluster/k3s/service-flags.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { ciliumOf } from '../../cluster/policies/enforcers.ts'
 import { guardedPorts } from '../../cluster/policies/node-ports.ts'
-import { policyVerdict } from '../../cluster/policies/verdict.ts'
+import { atNode, policyVerdict } from '../../cluster/policies/verdict.ts'
 import { hasPoliciesOff, policiesOff } from '../../cluster/values/policies-off.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -100,8 +100,7 @@ const isClosedByEgress: Covers = (path, now) => {
   if (now.kube.cilium.config === null || replacesKubeProxy(now)) return false
   const [pod, name] = [podOf(now, path.from), nodeAt(now, path.address)]
   if (pod === undefined || name === undefined || path.address === null) return false
-  const to = { kind: 'node', name, addresses: [path.address] } as const
-  const flow = { from: { kind: 'pod', pod }, to, port: path.port, protocol: 'TCP' } as const
+  const flow = { from: { kind: 'pod', pod }, to: atNode(name, path.address), port: path.port, protocol: 'TCP' } as const
   return policyVerdict(now.kube, flow, ciliumOf(now)).allowed === false
 }
 

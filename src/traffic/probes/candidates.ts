@@ -120,11 +120,11 @@ function destinations(pods: readonly KubePod[], answerAt: View['answerAt']) {
 function toPods({ facts, answerAt, sources, servers, verdictOf }: View): Candidate[] {
   const hostPods = facts.kube.pods.filter((pod) => pod.hostNetwork && pod.phase === 'Running')
   return destinations(servers, answerAt).flatMap(({ pod, port, kind }) => {
-    const to: End = { kind: 'pod', pod }
+    const verdictFrom = (from: End) => verdictOf({ from, to: { kind: 'pod', pod }, port, protocol: 'TCP' })
     const toNode = pod.node
     const fromPods = sources.flatMap((from) => {
       if (from === pod) return []
-      const verdict = verdictOf({ from: { kind: 'pod', pod: from }, to, port, protocol: 'TCP' })
+      const verdict = verdictFrom({ kind: 'pod', pod: from })
       const sort = from.node === toNode ? ('same-node' as const) : ('cross-node' as const)
       return candidate(
         pair(namespacedName(from), namespacedName(pod), port, kind),
@@ -133,15 +133,12 @@ function toPods({ facts, answerAt, sources, servers, verdictOf }: View): Candida
       )
     })
     const fromNodes = nodeNames(facts).map((name) => {
-      const verdict = verdictOf({ from: nodeEnd(name, facts), to, port, protocol: 'TCP' })
+      const verdict = verdictFrom(nodeEnd(name, facts))
       const isMeant =
         verdict.toSelected &&
-        verdictOf({ from: nodeEnd(name, facts, withoutPods), to, port, protocol: 'TCP' }).allowed === false &&
+        verdictFrom(nodeEnd(name, facts, withoutPods)).allowed === false &&
         hostPods.some(
-          (host) =>
-            host.node === name &&
-            verdictOf({ from: { kind: 'pod', pod: { ...host, hostNetwork: false } }, to, port, protocol: 'TCP' })
-              .allowed === true,
+          (host) => host.node === name && verdictFrom({ kind: 'pod', pod: { ...host, hostNetwork: false } }).allowed,
         )
       const one = candidate(
         pair(`node:${name}`, namespacedName(pod), port, kind),
