@@ -30,7 +30,7 @@ const state = z
     terminated: containerEnd.nullish(),
   })
   .nullish()
-export const containerStatuses = list(z.object({ name: z.string(), restartCount: count, state, lastState: state }))
+export const containerStatuses = list(z.object({ name: text, restartCount: count, state, lastState: state }))
 const containers = list(
   z.object({
     image: z.string().nullish(),
