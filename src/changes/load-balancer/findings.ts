@@ -1,5 +1,5 @@
 /** What the checks of this folder share. */
-import { podsBehind } from '../../access/kube/services.ts'
+import { podsOfService } from '../../access/kube/services.ts'
 import { isInRanges } from '../../base/address-range.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
@@ -19,7 +19,5 @@ export const classless = ({ placed }: Layout): Placed[] => placed.filter(({ serv
 export const isInPools = (address: string, { pools }: Layout): boolean =>
   pools.some(({ ranges }) => isInRanges(address, ranges))
 
-export function readyPodsOf({ kube }: Facts, { service }: Placed) {
-  const found = kube.services.find((one) => titleOf(one) === titleOf(service))
-  return found === undefined ? [] : podsBehind(kube.pods, found).filter(({ ready }) => ready)
-}
+export const readyPodsOf = ({ kube }: Facts, { service }: Placed) =>
+  podsOfService(kube, titleOf(service)).filter(({ ready }) => ready)

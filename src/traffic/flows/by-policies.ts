@@ -35,18 +35,21 @@ export interface Cause {
 const protocols: Readonly<Record<string, Flow['protocol']>> = { tcp: 'TCP', udp: 'UDP', sctp: 'SCTP' }
 const named = (policies: Iterable<Policy>) => firstFew([...policies].map((one) => `${one.namespace}/${one.name}`))
 
-/** Some pods of a workload. */
-type PodsOf = (workload: string) => readonly KubePod[]
+/** Some pods of each workload. */
+export type Pods = ReadonlyMap<string, readonly KubePod[]>
 
 /** Of the hosts outside, `range` says which: those that lie in it, and in no narrower range of a policy. */
 type Asked = RecordedFlow & { range?: string | undefined }
 
 /** The connections that stand for a flow before the policies. */
-export function connectionFinder({ policies }: Facts['kube'], podsOf: PodsOf) {
+export function connectionFinder({ policies }: Facts['kube'], pods: Pods) {
   const ranges = policies.flatMap(blocksOf).map(({ cidr }) => cidr)
   function endsOf(end: FlowEnd, { ipv6, range: known }: Asked): End[] {
     if (end.kind === 'workload')
-      return podsOf(end.name).map((pod) => ({ kind: 'pod', pod: ipv6 ? { ...pod, ip: pod.ip6 ?? null } : pod }))
+      return (pods.get(end.name) ?? []).map((pod) => ({
+        kind: 'pod',
+        pod: ipv6 ? { ...pod, ip: pod.ip6 ?? null } : pod,
+      }))
     if (end.kind === 'node') return [atNode('', end.address)]
     if (known !== undefined) return [{ kind: 'address', address: known }]
     // Only the network was kept. If a policy names a host of it, that is likely the one.
@@ -63,8 +66,8 @@ export function connectionFinder({ policies }: Facts['kube'], podsOf: PodsOf) {
 }
 
 /** Whether kube-router would refuse a flow too. */
-export function refusalFinder(kube: Facts['kube'], podsOf: PodsOf): (flow: Asked) => boolean {
-  const [judge, connectionsOf] = [evaluatorOf(kube), connectionFinder(kube, podsOf)]
+export function refusalFinder(kube: Facts['kube'], pods: Pods): (flow: Asked) => boolean {
+  const [judge, connectionsOf] = [evaluatorOf(kube), connectionFinder(kube, pods)]
   return (flow) => connectionsOf(flow).some((one) => judge.verdict(one).allowed === false)
 }
 
@@ -88,15 +91,9 @@ const useName = `let the client use a Service's name. ${recordAgain}`
 const portsOf = (end: End) => (end.kind === 'pod' ? (end.pod.containerPorts ?? []) : [])
 
 /** Every way in which Cilium judges a pod's call by other ends than kube-router did. */
-function translator(
-  facts: Facts,
-  cilium: Enforcer,
-  { version, values }: Datapath,
-  podsOf: PodsOf,
-  isCorrected: boolean,
-) {
+function translator(facts: Facts, cilium: Enforcer, { version, values }: Datapath, pods: Pods, isCorrected: boolean) {
   const { kube } = facts
-  const connectionsOf = connectionFinder(kube, podsOf)
+  const connectionsOf = connectionFinder(kube, pods)
   const [servers, running] = [apiServers(facts), Map.groupBy(kube.pods, flowNameOf)]
   const nodes = kube.nodes.map(({ name, internalIp }) => atNode(name, internalIp))
   const ofNodes = new Set([
@@ -213,13 +210,13 @@ function whenRouted({ kube }: Facts, { client, server, via, masqueraded }: Recor
 }
 
 /** Why the policies would stop a flow in one stage. null: they would not. */
-export function lossFinder(facts: Facts, settings: CiliumSettings, datapath: Datapath, podsOf: PodsOf) {
+export function lossFinder(facts: Facts, settings: CiliumSettings, datapath: Datapath, pods: Pods) {
   const { kube } = facts
   const { version, values, isTrial } = datapath
   const cilium = ciliumOn(facts, { version, values, move: settings.move })
   const [today, later] = [evaluatorOf(kube), evaluatorOf(kube, cilium)]
-  const [connectionsOf, reasonOf] = [connectionFinder(kube, podsOf), reasonFinder(facts, cilium)]
-  const translate = translator(facts, cilium, datapath, podsOf, settings.correctPolicies)
+  const [connectionsOf, reasonOf] = [connectionFinder(kube, pods), reasonFinder(facts, cilium)]
+  const translate = translator(facts, cilium, datapath, pods, settings.correctPolicies)
   const isEnforced = Object.values(facts.nodes).some(kubeRouterEnforces)
   const keepingClients = new Set(kube.services.filter(({ localOnly }) => localOnly).map(namespacedName))
   const isRefused = (flow: Flow) => later.verdict(flow).allowed === false
@@ -279,10 +276,8 @@ export function lossFinder(facts: Facts, settings: CiliumSettings, datapath: Dat
   }
 
   // Any pod of a workload may be the one, and only one of them may have a label such as that of a database's primary.
-  const alive = Map.groupBy(kube.pods.filter(isAlive), flowNameOf)
-  const openOf = connectionFinder(kube, (workload) => [
-    ...new Map(alive.get(workload)?.map((pod) => [JSON.stringify(pod.labels), pod])).values(),
-  ])
+  const unlike = new Map(kube.pods.filter(isAlive).map((pod) => [JSON.stringify([flowNameOf(pod), pod.labels]), pod]))
+  const openOf = connectionFinder(kube, Map.groupBy(unlike.values(), flowNameOf))
   const ranges = rangesOf(kube.policies)
   const isDivided = ({ kind, name }: FlowEnd) =>
     kind === 'network' && ranges.some((one) => one !== name && isInCidr(one, name))

@@ -1,10 +1,9 @@
 /** Whether a drop is that of a flow which worked, or only has its name. Anybody can make a packet that is dropped. Pure. */
-import type { KubePod } from '../../access/kube/facts.ts'
 import { nodeEnds } from '../../cluster/policies/ends.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { kubeOverIpv6 } from '../../model/facts/ipv6.ts'
-import { refusalFinder } from './by-policies.ts'
+import { type Pods, refusalFinder } from './by-policies.ts'
 import type { RecordedFlow, SeenFlow } from './facts.ts'
 import { routersOf, suspectFinder } from './foresee.ts'
 import { rangesOf } from './watch-list.ts'
@@ -18,10 +17,10 @@ const malformed = /^(TTL exceeded|Invalid packet|Invalid IPv6 extension|CT Trunc
 /** @param kube with `pods` and `wasEnforced`, as it was on flannel */
 export function dropWeigher(
   kube: Facts['kube'],
-  pods: ReadonlyMap<string, readonly KubePod[]>,
+  pods: Pods,
   wasEnforced: boolean,
 ): (drop: SeenFlow, ways: readonly RecordedFlow[]) => Weight {
-  const isForbidden = refusalFinder(kube, (workload) => pods.get(workload) ?? [])
+  const isForbidden = refusalFinder(kube, pods)
   const [suspectsOf, ranges] = [suspectFinder(kube, pods), [...new Set(rangesOf(kube))]]
 
   function isOfItsRouter(drop: SeenFlow, ways: readonly RecordedFlow[]): boolean {

@@ -1,6 +1,5 @@
 /** What Cilium would do with each recorded flow, with the values of every stage. Pure. */
 
-import type { KubePod } from '../../access/kube/facts.ts'
 import { hasExtendedProtocols } from '../../cluster/cilium/release-table.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
@@ -14,7 +13,7 @@ import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { firstFew } from '../../model/steps/finding.ts'
-import { type Cause, lossFinder, recordAgain } from './by-policies.ts'
+import { type Cause, lossFinder, type Pods, recordAgain } from './by-policies.ts'
 import type { FlowEnd, Flows, RecordedFlow } from './facts.ts'
 
 /** What Cilium runs with after one stage. */
@@ -102,7 +101,7 @@ function byPodRange({ client, server }: RecordedFlow, { facts, inventory }: Plan
 }
 
 /** Pods of one node can route through each other over the bridge, and the node has no route that shows it. */
-export function suspectFinder(kube: Facts['kube'], pods: ReadonlyMap<string, readonly KubePod[]>) {
+export function suspectFinder(kube: Facts['kube'], pods: Pods) {
   const routers = kube.pods.filter((pod) => pod.managesNetwork === 'may-route' && !isOfServiceLb(pod))
   return ({ client, server, via }: RecordedFlow): string[] => {
     if (client.kind !== 'network' || via !== 'direct') return []
@@ -131,10 +130,9 @@ export function lossesOf(context: PlanningContext, stages: readonly StageValues[
   const pods = podsByWorkload(facts.kube, recorded, recorded.controllers)
   const idle = new Set(pods.keys()).difference(podsByWorkload(facts.kube, recorded))
   const end = stages.at(-1)?.values ?? {}
-  const podsOf = (workload: string) => pods.get(workload) ?? []
   const sets = stages.map((set) => {
     const isTrial = set.stage === 'move' && settings.move.kind === 'in-place' && !isMigrated(facts)
-    return { set, ...lossFinder(facts, settings, { ...set, isTrial }, podsOf) }
+    return { set, ...lossFinder(facts, settings, { ...set, isTrial }, pods) }
   })
   const suspectsOf = suspectFinder(facts.kube, pods)
 

@@ -169,7 +169,7 @@ export function judgeFlows(
 
   const wasEnforced = Object.values(context.facts.nodes).some(kubeRouterEnforces)
   const podsBefore = podsByWorkload(context.facts.kube, before)
-  const wasForbidden = refusalFinder(context.facts.kube, (workload) => podsBefore.get(workload) ?? [])
+  const wasForbidden = refusalFinder(context.facts.kube, podsBefore)
   // kube-router leaves a new pod open for a moment. What got through then was never meant to work.
   const hasSlipped = (flow: RecordedFlow) =>
     wasEnforced && flow.client.kind === 'workload' && flow.server.kind === 'workload' && wasForbidden(flow)
@@ -179,7 +179,7 @@ export function judgeFlows(
   )
   const weightOf = dropWeigher(context.facts.kube, podsBefore, wasEnforced)
   const closedBy = closedSince(context.facts, { ...context.facts, kube })
-  const connectionsOf = connectionFinder(kube, (workload) => pods.get(workload) ?? [])
+  const connectionsOf = connectionFinder(kube, pods)
   const whyMeant = (drop: SeenFlow) => (drop.reason?.startsWith('Policy denied') ? closedBy(connectionsOf(drop)) : null)
   const blameOf = causeFinder(context, kube, traffic)
   function blameOfOwn(flow: SeenFlow): Blame | null {
@@ -226,7 +226,7 @@ export function judgeFlows(
   })
 
   const settled = new Set(before.flows.filter((flow) => flow.answered || !mayHaveWorked(flow)).flatMap(keysOf))
-  const isRefused = refusalFinder(kube, (workload) => pods.get(workload) ?? [])
+  const isRefused = refusalFinder(kube, pods)
   const others = [...seen].flatMap(([key, flows]) => {
     const [flow, now] = [latest(flows), seenOf(flows, untilMs)]
     if (flow === undefined || settled.has(key) || now.state !== 'dropped' || isOurs(flow)) return []

@@ -69,10 +69,10 @@ describe("an egress rule for the nodes, at other nodes' NodePorts and host ports
   test('a recorded call of another node stays, and one of the own node does not', () => {
     const given = shop(egress({ to: [lan, app('db')] }))
     const { facts } = afterMove(given, cilium)
-    const podsOf = (name: string) => facts.kube.pods.filter(({ labels }) => name === `shop/${labels.app}`)
+    const pods = Map.groupBy(facts.kube.pods, ({ labels }) => `shop/${labels.app}`)
     const [call] = recorded(['pod:shop/web at:192.168.77.12 6 30432 - 1 0'], given).flows
     const own = { ...call, server: { kind: 'workload', name: 'shop/db' }, port: 8443, via: 'node', service: 'shop/db' }
-    const { ofRecorded } = lossFinder(facts, cilium, { ...cilium, isTrial: false }, podsOf)
+    const { ofRecorded } = lossFinder(facts, cilium, { ...cilium, isTrial: false }, pods)
     expect(ofRecorded(call)).toBeNull()
     expect(ofRecorded(own)?.why).toContain('calls a port of a node')
   })
