@@ -191,6 +191,13 @@ describe('loop', () => {
     expect(await latestAttempts(node, 'r1')).toEqual({ tried: 0, connected: 0 })
   })
 
+  test('a kubelet that restarts is no lost path, as in the summary of the run', async () => {
+    mkdirSync(folder, { recursive: true })
+    const lines = [`a/b>node:s1:10250\t${Date.now()}\t1\trefused`, `a/b>service:a/c:80\t${Date.now()}\t1\trefused`]
+    writeFileSync(join(folder, 'results'), lines.map((line) => `${line}\t\t\n`).join(''))
+    expect(await latestAttempts(node, 'r1')).toEqual({ tried: 2, connected: 1 })
+  })
+
   test('takes the place of the probe of a release in shell, and keeps its results', async () => {
     mkdirSync(folder, { recursive: true })
     writeFileSync(join(folder, 'results'), 'old\t1800000000000\t1\tok\t\t\n')
