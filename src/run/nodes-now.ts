@@ -1,10 +1,12 @@
 /** The rollback's table for `status`, where no rollback is unfinished. It needs no run on this machine, and changes nothing. */
 import { unreachable } from '../access/kube/read.ts'
+import { readAgentLog } from '../cluster/cilium/agent-checks.ts'
 import type { NodeRow } from '../engine/events.ts'
 import type { Facts, NodeFacts } from '../model/facts/facts.ts'
 import { nodeRows, whatIsWrong, whereThePodsAre } from '../rollback/rounds/in-words.ts'
 import { lookout, type Outlook } from '../rollback/rounds/look.ts'
 import { hasSwitched, type Observed } from '../rollback/rounds/observed.ts'
+import { repairAgent } from '../rollback/rounds/problems.ts'
 import { oneTryMs } from '../rollback/rounds/rounds.ts'
 import { type ClusterAccess, clusterReader, looking } from './open-run.ts'
 
@@ -50,6 +52,11 @@ function withRemains({ kube, nodes }: Observed, read: NodesNow): NodesNow {
   }
 }
 
+const waysOut = [
+  `To find the cause, ${readAgentLog}`,
+  'To undo a move that kept the pods running, also while the agents crash: migrate rollback --to flannel',
+]
+
 export async function readNodes(access: ClusterAccess): Promise<NodesNow> {
   const { inventory, clock } = access
   const nothing: Facts = {
@@ -64,5 +71,6 @@ export async function readNodes(access: ClusterAccess): Promise<NodesNow> {
   // A rollback reads only parts of these two, and has the rest from its plan.
   const observed = await lookout(onlyLooking(access, nothing), 1, ['k3s', 'etcd'])({ onceMs: oneTryMs })
   const read = nodesNow(access, { observed, work: [] }, 'run migrate rollback')
-  return hasSwitched(observed) ? withRemains(observed, read) : read
+  if (hasSwitched(observed)) return withRemains(observed, read)
+  return read.nodes.some(({ toDo }) => toDo === repairAgent) ? { ...read, now: [...read.now, ...waysOut] } : read
 }

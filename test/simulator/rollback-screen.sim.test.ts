@@ -31,7 +31,7 @@ test.each([
   [
     ['agent-crashes:all', 'wait 60s'],
     'status --nodes',
-    / No pod starts on s1, s2, s3 and 1 more, because Cilium's agent is not ready there\. All nodes are on Cilium\./,
+    / No pod starts on s1, s2, s3 and 1 more, because Cilium's agent is not ready there\. All nodes are on Cilium\. .* kubectl .* logs .* migrate rollback --to flannel\. node /,
   ],
   [['dead-member'], 'status --nodes', / etcd has a dead member, old-\w+ at [\d.]+ All nodes are on Cilium/],
   [

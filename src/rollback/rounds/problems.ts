@@ -8,6 +8,8 @@ import type { NodeFacts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { fullDisks, isCutOff, isHealthy, lacksQuorum, type Observed, switchedTo } from './observed.ts'
 
+export const repairAgent = "repair Cilium's agent"
+
 export interface Problem {
   /** One sentence for all the nodes that have this problem. */
   says(names: readonly string[]): string
@@ -87,5 +89,5 @@ export function problemOf(observed: Observed, node: NodeFacts): Problem | null {
   if (!isTainted && !lacksAgent) return null
   const says: Problem['says'] = (names) =>
     `No pod starts on ${firstFew(names)}, because Cilium's agent is not ready there`
-  return observed.kube?.cilium.daemonSet ? { says, repair: "repair Cilium's agent", mayPass: true } : { says }
+  return observed.kube?.cilium.daemonSet ? { says, repair: repairAgent, mayPass: true } : { says }
 }
