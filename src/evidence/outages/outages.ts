@@ -86,8 +86,10 @@ function outage(before: Attempt, failed: readonly Attempt[], after: Attempt | un
   const untilMs = endMs ?? (last ? last.atMs + last.durationMs : startMs)
   return {
     /** First attempt that failed. */
-    startMs /** First attempt that worked again, or when the source itself went down. null: none worked again. */,
-    endMs /** From startMs to endMs, or to the last attempt. */,
+    startMs,
+    /** First attempt that worked again, or when the source itself went down. null: none worked again. */
+    endMs,
+    /** From startMs to endMs, or to the last attempt. */
     lengthMs: untilMs - startMs,
     /** From the last good attempt before to the first one after, or to the source's end. null: not over. */
     atMostMs: endMs === null ? null : (after?.atMs ?? endMs) - before.atMs,

@@ -84,7 +84,8 @@ export function parseTable(node: string, text: string, nowMs: number) {
     /** The watcher has left out flows that the baseline lacks. */
     isCrowded: /^crowded$/m.test(text),
     /** The last pod that had each address. */
-    pods /** Those that Cilium has given the node. */,
+    pods,
+    /** Those that Cilium has given the node. */
     ownAddresses: [...text.matchAll(lines.own)].map(([, address = '']) => address),
     /** The ports that our probes have tried from each workload. `-`: from the node. */
     probed: [...text.matchAll(lines.probed)].map(([, client = '', port]) => ({ client, port: Number(port) })),
