@@ -8,7 +8,7 @@ interface Heading {
   place: string
   /** Where it may act. */
   targets: Target[]
-  /** `Prepare: about 4 min left` */
+  /** `Prepare: about 4 min left in all` */
   progress: string
   beginsPhase: boolean
 }
@@ -19,7 +19,7 @@ function progressAt({ steps }: Plan, step: PlannedStep, until: string | undefine
     steps.findIndex(({ stepId }) => stepId === step.stepId),
     last < 0 ? undefined : last + 1,
   )
-  return `${step.phaseTitle}: about ${roughly(takesMs(left))} left`
+  return `${step.phaseTitle}: about ${roughly(takesMs(left))} left in all`
 }
 
 /**

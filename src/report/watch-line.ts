@@ -37,7 +37,7 @@ export function watchLine(stream: NodeJS.WriteStream, live: boolean, now: () => 
  * keeps the result)`
  */
 export function watchText({ leftMs, pairs, attempts, failures, ...beside }: GatherProgress): string {
-  if (leftMs === null) return 'reading the cluster'
+  if (leftMs === null) return 'reading the cluster and trying its connections, which can take a minute'
   const { rejects, reconciles, churn } = beside
   const seen = `${attempts} attempts, ${failures} failed, ${rejects === null ? 'refused packets not counted' : `${rejects} packets refused`}, ${reconciles} syncs, ${churn} changes`
   return `${duration(Math.round(leftMs / 1000) * 1000)} left, ${pairs} pairs: ${seen} (Ctrl-C ends early and keeps the result)`

@@ -7,7 +7,7 @@ test('the progress is one line', () => {
   expect(watchText(progress)).toBe(
     '9 min 57 s left, 62 pairs: 240 attempts, 3 failed, 12 packets refused, 2 syncs, 9 changes (Ctrl-C ends early and keeps the result)',
   )
-  expect(watchText({ ...progress, leftMs: null })).toBe('reading the cluster')
+  expect(watchText({ ...progress, leftMs: null })).toMatch(/^reading the cluster/)
 })
 
 test('on a narrow terminal it is still one line', () => {

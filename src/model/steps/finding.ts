@@ -145,7 +145,7 @@ export const orFine = (findings: readonly Finding[], check: About, detail: strin
 type RecordedFlow = NonNullable<Facts['flows']>['flows'][number]
 
 /** For a warning of something that blocks where it was recorded. */
-export const unrecorded = "The plan blocks for the clients that were recorded, and can't see others"
+export const unrecorded = 'migrate can judge only the clients that were recorded'
 
 const dayMs = 86_400_000
 

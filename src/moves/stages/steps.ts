@@ -155,7 +155,7 @@ export const stageSteps = {
   'stage-values': withOptions({ stage }, { undoneIn: 'stages' }, (given) => ({
     ...onCluster,
     title: "Change the release's values without restarting its agents",
-    why: `${given.stage.isTested ? '' : 'This change of values is not tested on a real cluster. '}Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off.`,
+    why: "Cilium's agents restart in the next steps, and a timer on each node restores its network if the restart cuts the node off.",
     operation: bind(ciliumValuesSet, ({ kube }: Facts) => ({
       ...releaseOf(given),
       values: valuesMeanwhile(given),
