@@ -144,10 +144,12 @@ function kept(data: ReportData, doubt: string | null): KeyFigure {
 
 /** Only what was measured. The sections below say how to measure the rest. */
 function compared({ comparison }: ReportData): KeyFigure[] {
-  const figure = <T>(name: string, one: Compared<T> | null | undefined, shown: (value: T) => string): KeyFigure[] =>
-    one
-      ? [{ name, value: `${shown(one.before)} → ${shown(one.after)}`, note: `before → after: ${changes[one.change]}` }]
-      : []
+  function figure<T>(name: string, one: Compared<T> | null | undefined, shown: (value: T) => string): KeyFigure[] {
+    if (!one) return []
+    const [before, after] = [shown(one.before), shown(one.after)]
+    const change = one.change === 'same' && before === after ? 'no change' : changes[one.change]
+    return [{ name, value: `${before} → ${after}`, note: `before → after: ${change}` }]
+  }
   return [
     ...figure('Attempts that failed', comparison?.failures, ({ share }) => `${digits(100 * share)} %`),
     ...figure('Refused packets per hour', comparison?.rejects, ({ perHour }) => digits(perHour)),

@@ -75,7 +75,7 @@ function historyText({ history, targets }: Timeline): string {
   return [
     `${count('done')} changes on ${nodes}${targets.includes(CLUSTER) ? ' and in the API' : ''} in ${duration(activeMs(history))}.`,
     `${count('failed', 'undo-failed') || 'None'} failed.`,
-    count('undone') > 0 ? `${count('undone')} were rolled back.` : [],
+    count('undone') > 0 ? `The rollback had ${counted(count('undone'), 'task')}.` : [],
     killed > 0 ? `migrate was killed ${killed === 1 ? 'once' : `${killed} times`}, and the run was resumed.` : [],
   ]
     .flat()

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import { parseHTML } from 'linkedom'
 import { expect, test } from 'vitest'
 import type { JournalEntry, JournalRecord } from '../../../src/engine/records.ts'
+import { comparePeriods } from '../../../src/evidence/baseline/compare-periods.ts'
 import { outagesOf } from '../../../src/evidence/outages/outages.ts'
 import { reportPage } from '../../../src/report/html/page.ts'
 import type { ReportData } from '../../../src/report/html/report-data.ts'
@@ -129,6 +130,13 @@ test('says what was not measured, and which command measures it', () => {
   expect(textOf(bare, '#rejects')).toMatch(/were not measured before this run.*were not measured after this run/)
   expect(textOf(bare, '#findings')).toMatch(/not diagnosed.*migrate diagnose --duration 60s/)
   expect(documentOf(bare).querySelectorAll('figure').length).toBe(1)
+})
+
+test('two equal figures are no difference that may be chance', () => {
+  const { evidence } = measuredRun.verification
+  const tiles = textOf({ ...measuredRun, comparison: comparePeriods(evidence, evidence) }, '.key')
+  expect(tiles).toMatch(/Refused packets per hour 0 → 0 ?before → after: no change/)
+  expect(tiles).not.toMatch(/chance/)
 })
 
 test('with evidence from before and after: rates with intervals, causes with figures, better pairs', () => {
