@@ -34,7 +34,7 @@ export const ciliumToFlannel = defineRunbook({
     phase('validate', 'Validate', [
       builtin['pods-on-flannel'](),
       ifInCommit(context, restOfMove),
-      builtin['policies-protected'](), // the corrections of Cilium's own kind are gone
+      builtin['policies-protected'](), // remove the admission policy of an earlier release
       builtin.unquiet(),
       verification,
       builtin['start-released'](),

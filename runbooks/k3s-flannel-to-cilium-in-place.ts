@@ -29,7 +29,7 @@ export const inPlace = [
     builtin['cilium-beside'](), // install Cilium, which starts on the canary and gets no pod yet
     builtin['canary-healthy'](), // wait until Cilium is healthy on the canary
     builtin['policies-allow-nodes'](), // add CiliumNetworkPolicies for the nodes that policies allow by ipBlock
-    builtin['policies-protected'](), // refuse a change of a corrected policy that would leave its corrections behind
+    builtin['policies-protected'](), // remove the admission policy of an earlier release
     builtin['cilium-on-the-rest'](), // start Cilium on all other nodes except one server, the lifeboat
     builtin['rest-healthy'](), // wait until Cilium is healthy on those nodes
     builtin['cilium-on-the-lifeboat'](), // start Cilium on that last server

@@ -36,7 +36,7 @@ export const flannelToCiliumLive = defineRunbook({
       builtin['cilium-beside']({ nodeByNode: true, policies }),
       builtin['canary-healthy'](),
       builtin['policies-allow-nodes'](), // add CiliumNetworkPolicies for the nodes that policies allow by ipBlock
-      builtin['policies-protected'](), // refuse a change of a corrected policy that would leave its corrections behind
+      builtin['policies-protected'](), // remove the admission policy of an earlier release
       builtin['cilium-on-the-rest'](),
       builtin['rest-healthy'](),
       builtin['cilium-on-the-lifeboat'](),

@@ -25,7 +25,7 @@ export const staged = [
     builtin['cilium-beside'](), // install it, with no pod on it
     builtin['canary-healthy'](),
     builtin['policies-allow-nodes'](), // add CiliumNetworkPolicies for the nodes that policies allow by ipBlock
-    builtin['policies-protected'](), // refuse a change of a corrected policy that would leave its corrections behind
+    builtin['policies-protected'](), // remove the admission policy of an earlier release
     builtin['cilium-on-the-rest'](),
     builtin['rest-healthy'](),
     builtin['cilium-on-the-lifeboat'](),
@@ -80,7 +80,7 @@ const flannelFirst = [
     builtin['cilium-carrying'](),
     builtin['canary-healthy']({ besideFlannel: false }),
     builtin['policies-allow-nodes'](), // add CiliumNetworkPolicies for the nodes that policies allow by ipBlock
-    builtin['policies-protected'](), // refuse a change of a corrected policy that would leave its corrections behind
+    builtin['policies-protected'](), // remove the admission policy of an earlier release
     builtin['cilium-on-the-rest'](),
     builtin['rest-healthy']({ besideFlannel: false }),
     builtin['cilium-on-the-lifeboat'](),

@@ -4,7 +4,7 @@
  * at that step, or roll back to it.
  */
 import { defineRunbook, type Phase, phase } from '../src/library/authoring.ts'
-import { builtin, type Stage, stagesOf } from '../src/library/steps.ts'
+import { builtin, isDone, type Stage, stagesOf } from '../src/library/steps.ts'
 import { staged } from './k3s-flannel-to-cilium.ts'
 import { inPlace } from './k3s-flannel-to-cilium-in-place.ts'
 import { backupsAndProbes, evidenceBefore, isMoved, quiet, quietBeforeRestart } from './shared.ts'
@@ -37,7 +37,7 @@ const restartsK3s = (stages: Stage[]): boolean =>
 
 const withoutMove = (stages: Stage[]): Phase[] => [
   ...begin,
-  phase('policies', 'Policies', [builtin['policies-protected']()]), // for the corrections of an earlier release
+  phase('policies', 'Policies', [builtin['policies-protected']()]), // remove the admission policy of an earlier release
   restartsK3s(stages) ? quietBeforeRestart : quiet,
   ...stages.map(stagePhase),
   validate,
@@ -53,5 +53,5 @@ export const yourCilium = defineRunbook({
     if (first?.id !== 'move') return withoutMove(stages)
     return context.inventory.cilium.move.kind === 'in-place' ? withMoveInPlace(first, later) : withPodRestarts(stages)
   },
-  finished: (context) => isMoved(context),
+  finished: (context) => isMoved(context) && isDone(context, [builtin['policies-protected']()]),
 })

@@ -1,7 +1,7 @@
 import { BlockedError, FailedError } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { runChangeStep } from './change-step.ts'
-import { renew } from './earlier-releases/renewal.ts'
+import { renew, retire } from './earlier-releases/renewal.ts'
 import { afterFailure } from './failure.ts'
 import { faultPoint } from './fault-point.ts'
 import { loadRecords, runGate } from './gate-step.ts'
@@ -77,6 +77,7 @@ async function goForward(session: Session, until: string | undefined): Promise<R
   }
   if (state.finished !== null) return state.finished === 'done' ? 'finished' : 'rolled-back'
   await requireNodes(session)
+  await retire(session)
   await context.checkWayForward?.(state)
   const { steps } = context.plan
   const reached = steps.findLastIndex(({ stepId }) => (state.steps.get(stepId)?.status ?? 'undone') !== 'undone')

@@ -1,12 +1,13 @@
 import { BlockedError, InputError, messageOf } from '../base/errors.ts'
 import { checkpointName } from './checkpoint-name.ts'
-import { renew } from './earlier-releases/renewal.ts'
+import { renew, retire } from './earlier-releases/renewal.ts'
 import { FindingsError } from './gate-step.ts'
 import { agreedHarms } from './harms.ts'
 import { idInRun, joinedPlan } from './joined-runs.ts'
 import { letGo } from './let-go.ts'
 import { CLUSTER, type Plan, type PlannedStep, undoNote } from './model.ts'
 import { nextCommandText, reachableCheckpoints, rollbackTowards, toListCheckpoints } from './next-commands.ts'
+import { StoppedError } from './operator.ts'
 import { inReverseOrder } from './reverse-order.ts'
 import { inRounds } from './rounds.ts'
 import type { Down } from './rounds-model.ts'
@@ -118,7 +119,8 @@ export async function undoSteps(session: Session, to: string | null, { isAutomat
     const steps = shown.map(({ stepId, intents }) => ({ stepId: idInRun(stepId), targets: targetsOf(intents) }))
     context.emit({ kind: 'rollback-started', runId: context.runId, to, steps })
   }
-  if (rounds) {
+  const undoAll = async (): Promise<void> => {
+    if (!rounds) return await inReverseOrder(session, wanted, await lookAround(), command, begin)
     const urgent = rounds.urgent(slow)
     const down = urgent === null ? await lookAround() : undefined
     const sayWhatIsDone = (error: unknown): never => {
@@ -133,7 +135,13 @@ export async function undoSteps(session: Session, to: string | null, { isAutomat
     for (const one of all)
       for (const intent of stepsOf(one).flatMap(({ intents }) => intents))
         if (intent.seq !== notInJournal) await countAsUndone(one, intent)
-  } else await inReverseOrder(session, wanted, await lookAround(), command, begin)
+  }
+  await undoAll().catch(async (error: unknown) => {
+    // It has done all that it can without a node.
+    if (error instanceof StoppedError && !context.interrupts.stop.aborted) await retire(session)
+    throw error
+  })
+  await retire(session)
   const refusals = to === null ? await locks.releaseOptional() : []
   if (refusals.length > 0) {
     const reason = ['every change is undone, but a lock of this run is left', ...refusals].join('\n')

@@ -42,6 +42,12 @@ export interface NextChange {
   isInDoubt: boolean
 }
 
+/** A note for the journal. */
+export interface Retired {
+  key: string
+  message: string
+}
+
 /** Everything that a run needs. All its effects go through these. */
 export interface RunContext<Facts = object, World = object> {
   runId: string
@@ -67,6 +73,8 @@ export interface RunContext<Facts = object, World = object> {
   goneTargets?: readonly Target[]
   /** Whether another machine could take the run over where it stands. Then it goes on only if it finds its locks. */
   canBeTakenOver?(state: RunState): boolean
+  /** Removes what an earlier release has left, and must not stay. Every run begins with that, and every rollback ends with it. */
+  retire?(): Promise<Retired | null>
   /** Called under the locks, before the run begins or goes on. It refuses by throwing. */
   checkWayForward?(state: RunState): Promise<void>
   /** The same just before a step with effects changes these targets. */

@@ -18,7 +18,7 @@ export const stepWords: Readonly<Record<string, string>> = {
   'cilium-beside': 'start Cilium beside flannel, on one node first',
   'cilium-carrying': 'install Cilium, on one node first',
   'policies-allow-nodes': 'add CiliumNetworkPolicies for nodes',
-  'policies-protected': 'protect the corrected NetworkPolicies',
+  'policies-protected': 'remove the admission policy of an earlier release',
   adopt: 'give each pod a Cilium endpoint',
   proved: 'check that every pod can use Cilium',
   switch: 'switch the pods to Cilium',

@@ -6,6 +6,7 @@ import { type Connect, tryTcp } from '../access/tcp.ts'
 import { nullIfFailed } from '../base/errors.ts'
 import { guardMsOf, networkGuards } from '../changes/guard/network-guards.ts'
 import { isInTrial, isMigrated } from '../cluster/cilium/standing.ts'
+import { retireAdmission } from '../cluster/policies/earlier-releases/admission.ts'
 import { nodeFamilies } from '../collect/families.ts'
 import { type FactsSources, factsReader } from '../collect/reader.ts'
 import { readJournal } from '../engine/journal.ts'
@@ -264,6 +265,7 @@ export function openRun(parts: RunParts): Context {
       ),
     // On a thin line that takes minutes, in whichever task needs the program first.
     excusedMs: () => nodes.programSendingMs?.() ?? 0,
+    retire: () => retireAdmission(world),
     checkRollback: (...given) => checkRollback(run, ...given),
     async goAheadDespite(findings, agreed) {
       inventory.accept.push(...agreed)

@@ -23,7 +23,6 @@ function siteWith(spec: object): Site {
 }
 const corrections = ({ state }: Site) => Object.keys(state.objects).filter((key) => key.includes('shop/by-address-'))
 const admission = ({ state }: Site) => Object.keys(state.objects).filter((key) => key.startsWith('ValidatingAdmission'))
-const protection = ['Policy', 'PolicyBinding'].map((kind) => `ValidatingAdmission${kind} /cni-migrate-corrections`)
 
 async function saidOfCorrections(site: Site): Promise<string[]> {
   await site.type('verify')
@@ -43,7 +42,7 @@ describe('the API at a server, and a port of the pods that none declares', async
   const stopped = await site.type('run --until adopt')
 
   test('are corrected before Cilium has a pod', () => {
-    expect([stopped, corrections(site), admission(site)]).toEqual([null, both, protection])
+    expect([stopped, corrections(site), admission(site)]).toEqual([null, both, []])
   })
 
   test('keep their corrections after the move, which export writes, and a rollback removes', async () => {
@@ -69,25 +68,6 @@ describe('the API at a server, and a port of the pods that none declares', async
     expect(await saidOfCorrections(moved)).toEqual(names.map((name) => `policy-opens:${name}`))
     delete objects['NetworkPolicy shop/by-address']
     expect(await saidOfCorrections(moved)).toEqual(names.map((name) => `policy-closes:${name}`))
-  })
-
-  test('get their protection from after-update, if an earlier release has left them, and lose it in a rollback', async () => {
-    const moved = site.fork()
-    expect(await moved.type('resume')).toBeNull()
-    const { objects } = moved.state
-    for (const key of protection) delete objects[key]
-    const policy = objects['NetworkPolicy shop/by-address']
-    const annotations = { 'cni-migrate.io/editable': 'true' }
-    objects['NetworkPolicy shop/by-address'] = { ...policy, metadata: { ...policy.metadata, annotations } }
-    expect(await saidOfCorrections(moved)).toEqual(['corrections-protected'])
-    await rest(moved)
-    expect(await moved.type('run --runbook after-update')).toBeNull()
-    expect([admission(moved), await saidOfCorrections(moved)]).toEqual([protection, []])
-    expect(moved.state.objects['NetworkPolicy shop/by-address']).toEqual(policy)
-    expect((await moved.plan('after-update')).plan.steps).toEqual([])
-    await rest(moved)
-    expect(await moved.type('rollback --to flannel')).toBeNull()
-    expect([corrections(moved), admission(moved)]).toEqual([[], []])
   })
 
   test('lose their corrections in a rollback from another machine too', async () => {

@@ -119,7 +119,7 @@ export const kubeSchema = z.object({
       manager: managerSchema.exactOptional(),
     }),
   ),
-  /** Those whose change our admission policy refuses. Absent: none, or facts of an older version. */
+  /** Those whose change the admission policy of an earlier release refuses. Absent: it does not exist. */
   protectedPolicies: z.array(protectedPolicySchema).exactOptional(),
   services: z.array(
     z.object({

@@ -199,7 +199,7 @@ async function readAll(api: KubeApi): Promise<KubeFacts> {
       const isCorrection = labels[correctionLabel] === 'added'
       return { namespace, name, spec, ...(isCorrection && { isCorrection }), ...(manager && { manager }) }
     }),
-    ...(protecting.length > 0 && { protectedPolicies: protecting }),
+    ...(protecting && { protectedPolicies: protecting }),
     services: services.map(objects.serviceFacts),
     cronJobs: cronJobs.map((job) => ({
       ...suspension(job),

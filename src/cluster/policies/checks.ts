@@ -14,7 +14,6 @@ import { afterMove, corrected } from './corrections.ts'
 import { blocksOf, podLabelKeys } from './ends.ts'
 import { ciliumWith } from './enforcers.ts'
 import { hostNetworkRules } from './host-network-rules.ts'
-import { correctionsCanBeProtected } from './protection.ts'
 import { evaluatorOf } from './verdict.ts'
 import { onceSelecting, withoutPods } from './waiting.ts'
 
@@ -121,7 +120,6 @@ export function policiesSame(facts: Facts, { cilium }: Inventory): Finding[] {
   const { size } = new Set(corrections.map(({ policy }) => policy))
   found.push(
     ...editsUndone(facts, corrections, check),
-    ...correctionsCanBeProtected(facts.kube, corrections),
     ...incomplete.map((namespace) =>
       check.harms(
         [`policies-not-compared:${namespace}`],

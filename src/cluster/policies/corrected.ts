@@ -10,7 +10,6 @@ import type { World } from '../../model/steps/world.ts'
 import { type Correction, objectOf, specOf, stateOf, withCorrections } from './correction.ts'
 import { ciliumCorrections, corrected } from './corrections.ts'
 import { networkPolicy } from './manifests.ts'
-import { editablePatch } from './protection.ts'
 
 type Stored = Pick<Correction, 'policy' | 'manifest' | 'replaces'>
 interface CorrectionChange {
@@ -24,6 +23,8 @@ export function correctionWrite({ manifest, replaces }: Pick<Correction, 'manife
   const { name, namespace, labels = {} } = object.metadata
   return { verb: 'patch', kind: networkPolicy, name, namespace, patch: { metadata: { labels }, spec: object.spec } }
 }
+
+const editablePatch = (value: 'true' | null) => ({ annotations: { 'cni-migrate.io/editable': value } })
 
 const changeOf = (all: readonly Correction[]): CorrectionChange | null =>
   all.length === 0

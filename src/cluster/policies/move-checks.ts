@@ -22,7 +22,6 @@ import type { Correction } from './correction.ts'
 import { callersStayAdmitted } from './node-port-calls.ts'
 import { nodePortsSame } from './node-ports.ts'
 import { sameClients } from './outside-clients.ts'
-import { changedTogether } from './protection.ts'
 import { translatedPortsSame } from './translated-ports.ts'
 
 /** A rule counts on corrections only while a step will still make them. Afterwards, it judges those that the cluster has. */
@@ -65,14 +64,12 @@ const toRange = (cidr: string) => ({
 })
 
 export const policiesMeanTheSame: Rule = {
-  checks: [sameConnections, changedTogether, noHostNetworkPeer, deniedAlike],
+  checks: [sameConnections, noHostNetworkPeer, deniedAlike],
   accepts: {
     'policy-opens:NAMESPACE/NAME': 'that NetworkPolicy [allows more](../policies.md#differences) under Cilium',
     'policy-closes:NAMESPACE/NAME': 'that NetworkPolicy allows less under Cilium',
     'policies-not-compared:NAMESPACE':
       'that namespace has too many pods, policies or overlapping exceptions to compare them all',
-    'correction-unprotected:NAMESPACE/NAME':
-      'K3s is older than 1.30, so nothing stops [a change of that policy](../policies.md#change-a-corrected-policy) that its corrections would defeat',
   },
   about: ['switches-pods', 'ends-trial'],
   step: 'policies-same',

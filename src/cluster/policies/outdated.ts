@@ -8,10 +8,10 @@ import type { Rule } from '../../model/rules/rule.ts'
 import { about, harmTo, withAccepted } from '../../model/steps/finding.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { doubtfulPeers } from './doubtful-peers.ts'
+import { admissionGone } from './earlier-releases/admission.ts'
 import { endsOf, type Port, portFinder } from './ends.ts'
 import { ciliumOf } from './enforcers.ts'
 import { inFlannelRanges } from './node-addresses.ts'
-import { correctionsAreProtected } from './protection.ts'
 import {
   type Direction,
   directions,
@@ -122,7 +122,7 @@ export function correctionsUpToDate(given: Facts): Finding[] {
 /** What `verify`, `policies` and `export` say about the corrections that a cluster has. */
 export const correctionFindings = (facts: Facts, accepted: readonly string[]): Finding[] => [
   ...correctionsUpToDate(facts).map((one) => withAccepted(one, accepted)),
-  ...correctionsAreProtected(facts.kube),
+  ...admissionGone(facts.kube),
 ]
 
 export const correctionsStillFit: Rule = {

@@ -1,10 +1,8 @@
 import { bind } from '../../engine/model.ts'
 import type { StepTable } from '../../model/steps/declare.ts'
 import { minutes, onCluster } from '../../model/steps/step.ts'
-import { flannelRuns } from '../flannel/flags.ts'
 import { nodesAllowed, policiesCorrected } from './corrected.ts'
-import { policiesProtected } from './protected.ts'
-import { correctedPolicies } from './protection.ts'
+import { admissionRemoved } from './earlier-releases/admission.ts'
 
 const ofPolicies = { ...onCluster, undoWhileDown: 'waits', timeoutMs: minutes(2) } as const
 const risk = 'a correction does not follow later edits of your policy. migrate export writes the corrections for Git'
@@ -31,15 +29,12 @@ export const policySteps = {
     when: () => cilium.correctPolicies,
   }),
 
-  'policies-protected': ({ inventory: { cilium } }) => ({
+  'policies-protected': {
     ...ofPolicies,
-    title: 'Protect the corrected NetworkPolicies from changes that their corrections would defeat',
-    why: 'A correction would go on allowing what you close in its policy. An admission policy refuses that change, and names the command that lets it pass.',
-    operation: bind(policiesProtected, () => undefined),
-    risk: 'a pipeline that edits or deletes a corrected policy fails until you run that command. An unchanged policy is applied as before',
-    when: (facts) =>
-      (cilium.correctPolicies && flannelRuns(facts)) ||
-      facts.kube.protectedPolicies !== undefined ||
-      correctedPolicies(facts.kube).length > 0,
-  }),
+    title: 'Remove the admission policy that an earlier release has added',
+    why: 'It refuses changes of corrected NetworkPolicies. K3s answers a refused upgrade of a HelmChart by deleting that application.',
+    operation: bind(admissionRemoved, () => undefined),
+    risk: 'none',
+    when: ({ kube }) => kube.protectedPolicies !== undefined,
+  },
 } satisfies StepTable

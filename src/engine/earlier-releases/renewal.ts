@@ -3,7 +3,7 @@
 import { messageOf } from '../../base/errors.ts'
 import { toolVersion } from '../../base/version.ts'
 import { allEnded } from '../all-ended.ts'
-import type { Target } from '../model.ts'
+import { CLUSTER, type Target } from '../model.ts'
 import type { Session } from '../session.ts'
 import { notUndone } from '../state.ts'
 import { endOnTrouble, note, runTask } from '../task.ts'
@@ -20,6 +20,13 @@ const renewals = ({ context, steps, state }: Session) =>
       return renewal && intent ? [{ stepId, target: task.target, change: intent.change, renewal }] : []
     })
   })
+
+export async function retire(session: Session): Promise<void> {
+  const { context } = session
+  const retired = await context.retire?.()
+  const stepId = context.plan.steps[0]?.stepId ?? ''
+  if (retired) await note(session, { stepId, target: CLUSTER }, retired.key, retired.message)
+}
 
 /**
  * Renews on these targets, which must be locked.

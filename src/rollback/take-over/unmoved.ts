@@ -67,6 +67,5 @@ export const unmovedKube = (kube: Facts['kube']): Facts['kube'] => ({
     labels: Object.fromEntries(Object.entries(node.labels).filter(([key]) => !(key in admittedLabel))),
   })),
   policies: kube.policies.filter(({ isCorrection }) => !isCorrection),
-  protectedPolicies: [],
   cilium: { ...unreachable('').cilium, policies: [] },
 })
