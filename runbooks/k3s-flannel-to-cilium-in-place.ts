@@ -19,7 +19,7 @@ export const inPlace = [
     builtin['origin-kept'](), // save the original state on each node, so that any machine can roll back
     onRollback['take-over-way-back'](), // after a take-over, remove what the other machine's stages have left
     builtin['flows-recorded'](), // stop recording which workloads talk to each other on flannel
-    builtin['policies-corrected'](), // correct the NetworkPolicies that Cilium would read differently
+    builtin['policies-corrected'](), // only in a run of an earlier release: add the corrections of its plan
     builtin.images(), // pull Cilium's images on every node
     builtin.decision(), // create the ConfigMap that tells the nodes which network to use: flannel, for the moment
     builtin.keeper(), // start the keeper, a service that keeps each node on the network that this ConfigMap names
@@ -28,7 +28,7 @@ export const inPlace = [
     onRollback['cilium-stop-way-back'](), // stop Cilium's operator and agents, even if helm is broken
     builtin['cilium-beside'](), // install Cilium, which starts on the canary and gets no pod yet
     builtin['canary-healthy'](), // wait until Cilium is healthy on the canary
-    builtin['policies-allow-nodes'](), // add CiliumNetworkPolicies for the nodes that policies allow by ipBlock
+    builtin['policies-allow-nodes'](), // only in a run of an earlier release: add the corrections of its plan
     builtin['policies-protected'](), // remove the admission policy of an earlier release
     builtin['cilium-on-the-rest'](), // start Cilium on all other nodes except one server, the lifeboat
     builtin['rest-healthy'](), // wait until Cilium is healthy on those nodes

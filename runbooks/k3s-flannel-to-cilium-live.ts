@@ -35,7 +35,7 @@ export const flannelToCiliumLive = defineRunbook({
       builtin.canary(),
       builtin['cilium-beside']({ nodeByNode: true, policies }),
       builtin['canary-healthy'](),
-      builtin['policies-allow-nodes'](), // add CiliumNetworkPolicies for the nodes that policies allow by ipBlock
+      builtin['policies-allow-nodes'](), // only in a run of an earlier release: add the corrections of its plan
       builtin['policies-protected'](), // remove the admission policy of an earlier release
       builtin['cilium-on-the-rest'](),
       builtin['rest-healthy'](),

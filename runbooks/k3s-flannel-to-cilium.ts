@@ -24,7 +24,7 @@ export const staged = [
     builtin.canary(), // allow Cilium on one node
     builtin['cilium-beside'](), // install it, with no pod on it
     builtin['canary-healthy'](),
-    builtin['policies-allow-nodes'](), // add CiliumNetworkPolicies for the nodes that policies allow by ipBlock
+    builtin['policies-allow-nodes'](), // only in a run of an earlier release: add the corrections of its plan
     builtin['policies-protected'](), // remove the admission policy of an earlier release
     builtin['cilium-on-the-rest'](),
     builtin['rest-healthy'](),
@@ -79,7 +79,7 @@ const flannelFirst = [
     builtin.canary(),
     builtin['cilium-carrying'](),
     builtin['canary-healthy']({ besideFlannel: false }),
-    builtin['policies-allow-nodes'](), // add CiliumNetworkPolicies for the nodes that policies allow by ipBlock
+    builtin['policies-allow-nodes'](), // only in a run of an earlier release: add the corrections of its plan
     builtin['policies-protected'](), // remove the admission policy of an earlier release
     builtin['cilium-on-the-rest'](),
     builtin['rest-healthy']({ besideFlannel: false }),

@@ -48,7 +48,7 @@ export const quietBeforeMove = phase('quiet', 'Quiet', [
   builtin.quiet(), // suspend CronJobs and Flux
   builtin['start-held'](), // if K3s' restarts would undo an edit or import image archives, keep them from that
   builtin['flows-recorded'](), // stop recording which workloads talk to each other on flannel
-  builtin['policies-corrected'](), // correct the NetworkPolicies that Cilium would read differently
+  builtin['policies-corrected'](), // only in a run of an earlier release: add the corrections of its plan
 ])
 
 export const moved = [

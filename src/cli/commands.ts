@@ -85,11 +85,11 @@ function policiesCommand(): Command {
       '--facts <file>',
       'compare the policies in a file from migrate plan --save-facts, without contacting the cluster',
     )
-    .option('-o, --output <folder>', 'write corrected policies into this folder')
+    .option('-o, --output <folder>', 'write your policies into this folder, with the edits that end their differences')
     .action(async (flags, self) => (await import('./policies.ts')).policies(flags, self))
   return withExamples(command, {
     'migrate policies': 'read the cluster and compare',
-    'migrate policies -o corrected': 'also write corrected policies, to be applied with kubectl',
+    'migrate policies -o edited': 'also write the policies that need an edit, with that edit',
   })
 }
 

@@ -19,8 +19,8 @@ import {
 } from '../changes/release/exported.ts'
 import { ownFile } from '../changes/release/own-file.ts'
 import { dropsOtherPorts } from '../cluster/cilium/release-table.ts'
-import { exportedCorrections } from '../cluster/policies/exported.ts'
-import { correctionFindings } from '../cluster/policies/outdated.ts'
+import { exportedCorrections } from '../cluster/policies/earlier-releases/exported.ts'
+import { correctionsGone } from '../cluster/policies/earlier-releases/left.ts'
 import { expiry, relayWillExpire } from '../cluster/values/certificates.ts'
 import { claimsAddresses, servicesAtNodes } from '../cluster/values/node-addresses.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
@@ -114,9 +114,7 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   const { files, changing, remarks } = filesFor(folder, inventory, release, repo, corrections)
   // K3s' settings say at which addresses the pods call the API.
   const findings =
-    corrections === ''
-      ? []
-      : correctionFindings(await cluster.reader.read(['kube', 'k3s'], 'answering', null), inventory.accept)
+    corrections === '' ? [] : correctionsGone(await cluster.reader.read(['kube', 'k3s'], 'answering', null))
   await writeNamed(folder, async () => {
     await makeFolder(folder)
     for (const { name, text } of changing) await writeDurably(join(folder, name), text)

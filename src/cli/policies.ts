@@ -1,14 +1,17 @@
 import { join } from 'node:path'
 import type { Command } from 'commander'
-import { printedJson } from '../base/visible.ts'
-import type { Correction } from '../cluster/policies/correction.ts'
-import { afterMove, corrected } from '../cluster/policies/corrections.ts'
-import { correctionFindings } from '../cluster/policies/outdated.ts'
+import { readableCommand } from '../base/quote.ts'
+import { printedJson, visible } from '../base/visible.ts'
+import { managerText } from '../cluster/cilium/standing-checks.ts'
+import { namespacedName } from '../cluster/pods/namespaced-name.ts'
+import type { Edit } from '../cluster/policies/edits.ts'
+import { policyManifest } from '../cluster/policies/manifests.ts'
+import { surveyOf } from '../cluster/policies/survey.ts'
+import type { Policy } from '../cluster/policies/verdict.ts'
 import { nodeFamilies } from '../collect/families.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts } from '../model/facts/facts.ts'
-import { unifiedDiff } from '../report/file-diff.ts'
 import { policiesJson, policiesText } from '../report/policies-text.ts'
 import { commonOptions, inventoryOf } from './call.ts'
 import { loadFacts, writeNamed } from './files.ts'
@@ -24,20 +27,9 @@ export async function policies({ facts: file, output }: PoliciesFlags, self: Com
   const { json, terminal } = options
   const inventory = inventoryOf(options, file === undefined)
   const facts = await (file === undefined ? readNow(inventory, terminal) : loadFacts(file, inventory))
-  const { correctPolicies } = inventory.cilium
-  const after = afterMove(facts, inventory.cilium)
-  const { comparison } = after
-  const { corrections } = correctPolicies ? after : corrected(facts, inventory.cilium)
-  const compared = {
-    ...comparison,
-    cluster: facts.cluster,
-    policies: facts.kube.policies.length,
-    corrections,
-    correctPolicies,
-    findings: correctionFindings(facts, inventory.accept),
-  }
-  if (output !== undefined) await writeNamed(output, () => save(output, corrections))
-  const lines = [...policiesText(compared, terminal), ...nextSteps(corrections, output, correctPolicies)]
+  const compared = { ...surveyOf(facts, inventory), cluster: facts.cluster, policies: facts.kube.policies.length }
+  if (output !== undefined) await writeNamed(output, () => save(output, compared.edits))
+  const lines = [...policiesText(compared, terminal), ...nextSteps(compared.edits, output)]
   process.stdout.write(json ? printedJson(policiesJson(compared), 2) : `${lines.join('\n')}\n`)
 }
 
@@ -49,36 +41,31 @@ async function readNow(inventory: Inventory, terminal: Terminal): Promise<Facts>
 }
 
 /** Names come from the API, or from a file of facts. */
-const fileOf = ({ policy, name }: Correction) =>
-  `${policy.split('/')[0]}.${name}.yaml`.replaceAll(/[^A-Za-z0-9.-]|^\.+/g, '_')
+const fileOf = (folder: string, { namespace, name }: Policy): string =>
+  join(folder, `${namespace}.${name}.yaml`.replaceAll(/[^A-Za-z0-9.-]|^\.+/g, '_'))
 
-async function save(folder: string, corrections: readonly Correction[]): Promise<void> {
-  for (const correction of corrections) {
-    const place = join(folder, correction.apply)
-    await makeFolder(place)
-    await writeDurably(join(place, fileOf(correction)), correction.manifest)
-  }
+async function save(folder: string, edits: readonly Edit[]): Promise<void> {
+  if (edits.length > 0) await makeFolder(folder)
+  for (const policy of edits.flatMap(({ edited }) => edited))
+    await writeDurably(fileOf(folder, policy), policyManifest(policy))
 }
 
-function nextSteps(corrections: readonly Correction[], folder: string | undefined, byRun: boolean): string[] {
-  if (corrections.length === 0) return []
-  if (folder === undefined) return ['', 'To write the corrections into files: migrate policies -o FOLDER']
-  if (byRun) return ['', `The corrections are in ${folder}. You need not apply them, because the run does.`]
-  const of = (apply: Correction['apply']) => corrections.filter((one) => one.apply === apply)
-  const changed = corrections.flatMap(({ replaces, manifest, policy }) =>
-    replaces === null ? [] : ['', ...unifiedDiff({ subject: policy, before: replaces, after: manifest }).lines],
+function nextSteps(edits: readonly Edit[], folder: string | undefined): string[] {
+  if (edits.length === 0) return folder === undefined ? [] : ['', 'No policy has an edit, so no file was written.']
+  if (folder === undefined) return ['', 'To write the edited policies into files: migrate policies -o FOLDER']
+  const lines = edits.flatMap(({ policy, edited }) =>
+    edited.map((one) => {
+      const file = fileOf(folder, one)
+      if (policy.manager)
+        return `${namespacedName(one)}: copy ${file} into the source of ${managerText(policy.manager)}`
+      // `kubectl apply` would drop the labels and annotations, which the file lacks.
+      const verb = one.name === policy.name ? ['patch', '--type', 'merge', '--patch-file', file] : ['create']
+      return readableCommand(['kubectl', ...verb, '-f', file])
+    }),
   )
   return [
-    ...changed,
     '',
-    ...(of('before').length === 0
-      ? []
-      : [
-          'Apply these policies before the move. They change nothing under kube-router:',
-          `  kubectl apply -f ${join(folder, 'before')}`,
-        ]),
-    ...(of('after').length === 0
-      ? []
-      : ['Apply these policies after the step canary-healthy:', `  kubectl apply -f ${join(folder, 'after')}`]),
+    'No run applies these edits. Make them in your own files, or in the cluster:',
+    ...lines.map((line) => `  ${visible(line)}`),
   ]
 }

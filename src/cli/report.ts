@@ -74,7 +74,7 @@ async function readRun(opened: OpenedInventory, store: RunStore, run: RunFiles):
     madeAt: new Date().toISOString(),
     runId: run.runId,
     runDir: run.dir,
-    policies: (known.success && policiesAfter(plan, known.data, inventory)?.comparison) || null,
+    policies: (known.success && policiesAfter(plan, known.data, inventory)) || null,
     flows: lastFlows(run),
     pairs: outagesOf(end.attempts, meantSilences(end.before, end.after)),
     baseline,

@@ -210,8 +210,7 @@ function driftOf(
 ): Difference[] {
   if (operation.mayShrink && isPartOf(planned?.fingerprint, now)) return []
   const moved = differences(planned?.fingerprint, now)
-  const isComparable = planned !== undefined || operation.joinsEarlierPlans
-  if (moved.length === 0 || !isComparable || !isEarlierRelease(context.plan.toolVersion)) return moved
+  if (moved.length === 0 || planned === undefined || !isEarlierRelease(context.plan.toolVersion)) return moved
   const expected = operation.diff(factsSoFar(context, steps, state()), target)
   return expected === null ? moved : differences(operation.fingerprint(expected), now)
 }

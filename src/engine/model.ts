@@ -105,8 +105,6 @@ export interface Operation<Facts, World, Wanted, Change> {
   fingerprint(change: Change): Json
   /** The fingerprint lists objects that may come right by themselves. A list that only lacks some of the plan's is no drift. */
   readonly mayShrink?: true
-  /** The checks count on this change. If an earlier release planned none, and this one finds one in the plan's facts, that is no drift. */
-  readonly joinsEarlierPlans?: true
   render(change: Change): Rendering
   /**
    * Must be safe on a change that was half made, and while commands of an earlier attempt still run on the target: a

@@ -203,9 +203,7 @@ const cilium = z.strictObject({
   correctPolicies: z
     .boolean()
     .default(true)
-    .describe(
-      'Whether the run corrects the NetworkPolicies that Cilium would read differently, before Cilium enforces any. `migrate policies` shows the corrections, and a rollback removes them. With `false`, each such policy blocks the run.',
-    ),
+    .describe('Has no effect, because no run corrects NetworkPolicies. You can remove it.'),
   values: z
     .record(z.string(), z.json())
     .default({})

@@ -2,10 +2,12 @@
 
 export { isRouted } from '../changes/release/release-change.ts'
 export { standingOf } from '../cluster/cilium/standing.ts'
+export { hasCorrections } from '../cluster/policies/steps.ts'
 export { waves } from '../model/steps/waves.ts'
 export { valuesOverridden } from '../moves/stages/chart-config-checks.ts'
 export { isKubeProxyReplaced } from '../moves/stages/kube-proxy-steps.ts'
 export { singleStage } from '../moves/stages/preset.ts'
+export { rangesStage } from '../moves/stages/ranges.ts'
 export { type Stage, wavesOf } from '../moves/stages/stage.ts'
 export { stagesOf } from '../moves/stages/stages.ts'
 export { unsettled } from '../rollback/recovery/steps.ts'

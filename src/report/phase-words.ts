@@ -18,6 +18,7 @@ export const stepWords: Readonly<Record<string, string>> = {
   'cilium-beside': 'start Cilium beside flannel, on one node first',
   'cilium-carrying': 'install Cilium, on one node first',
   'policies-allow-nodes': 'add CiliumNetworkPolicies for nodes',
+  'corrections-removed': 'delete the corrections of an earlier release',
   'policies-protected': 'remove the admission policy of an earlier release',
   adopt: 'give each pod a Cilium endpoint',
   proved: 'check that every pod can use Cilium',

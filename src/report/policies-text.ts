@@ -1,11 +1,13 @@
 import { z } from 'zod'
 import { visible } from '../base/visible.ts'
-import { whyDifferent } from '../cluster/policies/checks.ts'
+import { namespacedName } from '../cluster/pods/namespaced-name.ts'
 import type { PolicyComparison, PolicyDifference } from '../cluster/policies/compare.ts'
-import type { Correction } from '../cluster/policies/correction.ts'
-import type { Corrected } from '../cluster/policies/corrections.ts'
+import type { Edit } from '../cluster/policies/edits.ts'
+import { policyManifest } from '../cluster/policies/manifests.ts'
+import type { Survey } from '../cluster/policies/survey.ts'
 import type { Finding } from '../engine/model.ts'
 import { printedFindingSchema } from '../engine/records.ts'
+import { unifiedDiff } from './file-diff.ts'
 import { findingsText } from './findings-text.ts'
 import { coloursOf, section, type TextOptions, wrap } from './table.ts'
 
@@ -19,46 +21,45 @@ export const policiesSchema = z.object({
     .array(
       z.object({
         policy: z.string().describe('namespace/name'),
-        effect: z.enum(['opens', 'closes']).describe('opens: refused today, allowed under Cilium.'),
+        effect: z.enum(['opens', 'closes']).describe('opens: refused by kube-router, allowed under Cilium.'),
         why: z.string(),
         fix: z.string(),
         connections: z.array(z.string()),
       }),
     )
-    .describe('What differs after the move, with the corrections that the run applies.'),
+    .describe('What differs under the Cilium that runs, or that a move would install.'),
   unchanged: z.number().describe('Connections that a policy restricts, and that kube-router and Cilium treat alike.'),
   incomplete: z.array(z.string()).describe('Namespaces that were not compared completely.'),
-  corrections: z.array(
-    z.object({ policy: z.string(), apply: z.enum(['before', 'after']), name: z.string(), manifest: z.string() }),
-  ),
-  findings: z
-    .array(printedFindingSchema)
-    .describe('Corrections in the cluster that no longer fit their policies, or whose policies are not protected.'),
+  corrections: z
+    .array(z.object({ policy: z.string(), apply: z.literal('before'), name: z.string(), manifest: z.string() }))
+    .describe('Your policies with the edits that end their differences. No run applies them.'),
+  findings: z.array(printedFindingSchema).describe('What an earlier release has left in the cluster.'),
 })
 
-interface Compared extends PolicyComparison {
+interface Compared extends Survey {
   cluster: string
   policies: number
-  corrections: readonly Correction[]
-  /** The run applies them, and the comparison has them. */
-  correctPolicies: boolean
-  /** Of the corrections that the cluster has. */
-  findings: readonly Finding[]
 }
 
 /** The schema leaves out the keys that it does not name. */
 export function policiesJson(compared: Compared): z.infer<typeof policiesSchema> {
-  const differences = compared.differences.map((one) => ({ ...one, ...whyDifferent(one.reason) }))
-  return policiesSchema.parse({ ...compared, kind: 'policies', format: 1, differences })
+  const corrections = compared.edits.flatMap(({ policy, edited }) =>
+    edited.map((one) => ({
+      policy: namespacedName(policy),
+      apply: 'before',
+      name: one.name,
+      manifest: policyManifest(one),
+    })),
+  )
+  return policiesSchema.parse({ ...compared, kind: 'policies', format: 1, corrections })
 }
 
 /** One line under a plan. */
-export function policiesLine({ comparison: { differences, unchanged }, corrections }: Corrected): string {
+export function policiesLine({ differences, unchanged }: PolicyComparison): string {
   const count = (wanted: PolicyDifference['effect']) =>
     new Set(differences.flatMap(({ effect, connections }) => (effect === wanted ? connections : []))).size
-  const when = corrections.length > 0 ? "With the run's corrections" : 'Under Cilium'
-  if (differences.length === 0) return `${when}, policies allow the same direct connections as today.`
-  return `${when}, policies newly block ${count('closes')} direct connections and newly allow ${count('opens')}; ${unchanged} are unchanged. Details: migrate policies`
+  if (differences.length === 0) return 'Under Cilium, policies allow the same direct connections as today.'
+  return `Under Cilium, policies newly block ${count('closes')} direct connections and newly allow ${count('opens')}; ${unchanged} are unchanged. Details: migrate policies`
 }
 
 /** More connections of one policy are counted. */
@@ -67,23 +68,23 @@ const mostConnections = 3
 /** What opens comes first: it is the most dangerous, and nobody notices it. */
 export function policiesText(compared: Compared, { colour, width }: TextOptions): string[] {
   const { bold, red, yellow, green } = coloursOf(colour)
+  const { running, edits } = compared
   const of = (effect: PolicyDifference['effect']) => compared.differences.filter((one) => one.effect === effect)
-  const listed = (one: PolicyDifference) => differenceText(one, width)
-  const by = compared.correctPolicies ? 'Corrected by the run' : 'Not corrected, because of correctPolicies: false'
+  const listed = (one: Compared['differences'][number]) => differenceText(one, width)
   const [opens, closes] = [of('opens'), of('closes')]
-  const corrected = [...Map.groupBy(compared.corrections, ({ policy }) => policy)]
   const incomplete = compared.incomplete.map(visible).join(', ')
+  const which = running
+    ? `Cilium ${running} as it runs, against kube-router`
+    : 'kube-router today, and Cilium after the move'
+  const today = running ? 'by kube-router' : 'today'
   return [
-    `${visible(compared.cluster)}: kube-router today, and Cilium after the move. NetworkPolicies: ${compared.policies}`,
-    ...section(bold(red(`Opens: refused today, allowed under Cilium (${opens.length})`)), opens.flatMap(listed)),
+    `${visible(compared.cluster)}: ${which}. NetworkPolicies: ${compared.policies}`,
+    ...section(bold(red(`Opens: refused ${today}, allowed under Cilium (${opens.length})`)), opens.flatMap(listed)),
     ...section(
-      bold(yellow(`Closes: allowed today, times out under Cilium (${closes.length})`)),
+      bold(yellow(`Closes: allowed ${today}, times out under Cilium (${closes.length})`)),
       closes.flatMap(listed),
     ),
-    ...section(
-      bold(`${by} (${corrected.length})`),
-      corrected.map(([policy, some]) => `  ${visible(`${policy}: ${some.map(correctionText).join(', ')}`)}`),
-    ),
+    ...section(bold(`Edits that change nothing under kube-router (${edits.length})`), edits.flatMap(editText)),
     '',
     green(`Unchanged: ${compared.unchanged} connections`),
     ...(incomplete === ''
@@ -96,11 +97,16 @@ export function policiesText(compared: Compared, { colour, width }: TextOptions)
 export const correctionFindingsText = (findings: readonly Finding[], options: TextOptions): string[] =>
   findings.length === 0 ? [] : ['', ...findingsText(findings, { ...options, verbose: false, afterRun: true })]
 
-const correctionText = ({ name, apply, replaces }: Correction): string =>
-  replaces === null ? `add ${apply === 'after' ? 'CiliumNetworkPolicy ' : ''}${name}` : 'edit it'
+const editText = ({ policy, edited }: Edit): string[] =>
+  edited.flatMap((one) => {
+    const before = one.name === policy.name ? policyManifest(policy) : null
+    const after = policyManifest(one)
+    return before === after
+      ? []
+      : unifiedDiff({ subject: namespacedName(one), before, after }).lines.map((line) => `  ${line}`)
+  })
 
-function differenceText({ policy, reason, connections }: PolicyDifference, width: number): string[] {
-  const { why, fix } = whyDifferent(reason)
+function differenceText({ policy, why, fix, connections }: Compared['differences'][number], width: number): string[] {
   const rest = connections.length - mostConnections
   const indented = (text: string) => wrap(visible(text), width - 6).map((line) => `      ${line}`)
   return [

@@ -2,7 +2,7 @@ import { duration } from '../base/duration.ts'
 import { visible } from '../base/visible.ts'
 import { flannelDatapath } from '../cluster/firewall/datapath.ts'
 import { flannelBridge } from '../cluster/flannel/names.ts'
-import type { Correction } from '../cluster/policies/correction.ts'
+import { correctionsIn } from '../cluster/policies/earlier-releases/correction.ts'
 import type { Plan } from '../engine/model.ts'
 import { nextCommandText } from '../engine/next-commands.ts'
 import type { JournalEntry } from '../engine/records.ts'
@@ -56,12 +56,15 @@ function ownedText(end: RunEnd, state: RunState, width: number): string {
   const { plan, journal, stateDir } = end
   const corrected = [...state.steps.values()]
     .flatMap(({ tasks }) => [...tasks.values()].flatMap(notUndone))
-    .flatMap(({ change }): Pick<Correction, 'policy'>[] => Object(change).corrections ?? [])
+    .flatMap(({ change }) => correctionsIn(change))
   const names = [...new Set(corrected.map(({ policy }) => policy))]
   const accepted = acceptedIn(plan, journal)
   const setsValues = plan.steps.some(({ stepId }) => /^(cilium-alone|policies-on|(.+-)?strategy)$/.test(stepId))
   const rows = [
-    names.length > 0 && ['corrections', `of the NetworkPolicies ${firstFew(names, 5)}. Details: migrate policies`],
+    names.length > 0 && [
+      'corrections',
+      `of the NetworkPolicies ${firstFew(names, 5)}. To remove them: migrate run --runbook after-update`,
+    ],
     accepted.length > 0 && ['accepted harms', firstFew(accepted, 10)],
     movesToCilium(plan) && ['firewall rules', `those for ${flannelsParts(end)} can go, once you need no rollback`],
     setsValues && [

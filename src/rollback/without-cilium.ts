@@ -6,10 +6,10 @@ import { backendOf } from '../cluster/flannel/network.ts'
 import { namespacedName } from '../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../cluster/pods/turns.ts'
 import { changesWithout, ruleName } from '../cluster/policies/cilium-rules.ts'
-import { comparePolicies, type PolicyDifference } from '../cluster/policies/compare.ts'
+import type { PolicyDifference } from '../cluster/policies/compare.ts'
+import { compareAll } from '../cluster/policies/differences.ts'
 import { ciliumOf } from '../cluster/policies/enforcers.ts'
 import { inFlannelRanges } from '../cluster/policies/node-addresses.ts'
-import { onceSelecting, withoutPods } from '../cluster/policies/waiting.ts'
 import { isOn } from '../cluster/values/paths.ts'
 import type { Finding } from '../engine/model.ts'
 import { isInCidr } from '../model/facts/cidr.ts'
@@ -32,11 +32,8 @@ function ownPoliciesEnd({ kube }: Facts): Finding[] {
   )
 }
 
-export function differencesOnFlannel(given: Facts): PolicyDifference[] {
-  const facts = inFlannelRanges(given)
-  const compare = (then: Facts) => comparePolicies(then, ciliumOf(given))
-  return [...compare(facts).differences, ...onceSelecting(facts, withoutPods(facts, facts.kube.policies), compare)]
-}
+export const differencesOnFlannel = (facts: Facts): PolicyDifference[] =>
+  compareAll(inFlannelRanges(facts), ciliumOf(facts)).differences
 
 /** The comparison is that of a move, so what would close there opens here. */
 export const policiesDiffer = (differences: readonly PolicyDifference[]): Finding[] =>

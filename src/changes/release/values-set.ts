@@ -1,6 +1,7 @@
 import { readHelmRelease } from '../../access/kube/helm-release.ts'
 import { parseYaml, sameValues } from '../../base/yaml-text.ts'
 import { withCilium } from '../../cluster/cilium/predicted.ts'
+import { matchModesIn } from '../../cluster/values/range-matching.ts'
 import {
   configProblem,
   heldBack,
@@ -109,6 +110,8 @@ export const ciliumValuesSet: Operation<Facts, World, ValuesWanted, ValuesChange
     for (const [key, value] of Object.entries(routingConfig(values)))
       if (value === null) delete config[key]
       else config[key] = value
+    const modes = matchModesIn(parseYaml(values) ?? {})
+    if (modes.length > 0) config['policy-cidr-match-mode'] = modes.join(' ')
     return withCilium(facts, {
       chart: chart && { ...chart, values },
       config,

@@ -133,8 +133,8 @@ export const takesEverythingForWorld = traced('>=1.19.0 <=1.20.3', {
   from: ['f6c12bb4a18'],
   until: ['07d5581f4cb', '149d18e4ec3'],
 })
-/** `policyCIDRMatchMode: pods` (cilium#45194) */
-export const matchesPodsByCidr = traced('>=1.20.0', { from: ['c494421f843'] })
+/** `policyCIDRMatchMode: pods` (cilium#45194). 1.20.0 has the mode, but loses it for the pods that an agent finds when it restarts. */
+export const matchesPodsByCidr = traced('>=1.20.1', { from: ['e7487f2922a'] })
 
 // Faults: docs/versions.md#known-faults
 

@@ -6,7 +6,7 @@ import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { type About, about, firstFew, orFine, withAccepted, withCommands } from '../../model/steps/finding.ts'
 import { ciliumPodRanges, installedPool } from '../cilium/kept-range.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
-import { ciliumWith } from '../policies/enforcers.ts'
+import { ciliumOn } from '../policies/enforcers.ts'
 import { usesWireguard } from '../values/agent-flags.ts'
 import { isNative } from '../values/ends.ts'
 import { isOn, type Values } from '../values/paths.ts'
@@ -243,7 +243,7 @@ function transitionOf(facts: Facts, { cilium }: Inventory, before: Values | 'fla
     to: ciliumDatapath(after, ranges),
     served: servedPorts(facts),
     routesNatively: isNative(after) || isNative(valuesAsked(cilium)),
-    enforcer: staysEnforced ? ciliumWith({ ...cilium, values: after as typeof cilium.values }) : null,
+    enforcer: staysEnforced ? ciliumOn(facts, { ...cilium, values: after }) : null,
   }
 }
 

@@ -1,17 +1,13 @@
 /** Programs that listen at a further address of a node, which Cilium takes for the node and kube-router does not. Pure. */
 import { isIP } from 'node:net'
 import { isInCidr } from '../../model/facts/cidr.ts'
-import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import type { Facts } from '../../model/facts/facts.ts'
 import { mostListeners } from '../host/network.ts'
-import { isGlobal, type Link } from '../values/devices.ts'
+import type { Link } from '../values/devices.ts'
 import { blocksOf, type Port, portFinder } from './ends.ts'
 import type { Enforcer } from './enforcers.ts'
+import { addressesOf, linksOfHost } from './identities.ts'
 import { apiServers, gatewayOf, translatedPorts } from './node-addresses.ts'
-
-/*
- * Source, read and not tried: Cilium 1.19.4 pkg/datapath/tables/node_address.go and daemon/cmd/hostips-sync.go for the
- * addresses of `host`, pkg/ipcache/metadata.go for the one identity that they share.
- */
 
 export interface BoundListener {
   node: string
@@ -25,18 +21,6 @@ export interface BoundListener {
   /** The node's list of listeners is missing or cut off, so a program may listen at this port. */
   guess?: Port
 }
-
-/** NodeLocal DNSCache has a check of its own. */
-export const linksOfHost = (node: NodeFacts, { devicesOf }: Enforcer): Link[] => {
-  const devices = devicesOf?.(node) ?? []
-  return node.network.links.filter(
-    (link) => link.name !== 'nodelocaldns' && (link.name === 'lo' || link.kind === 'dummy' || devices.includes(link)),
-  )
-}
-
-/** Those that a pod can call. IPv6's link-local addresses don't leave their link, and IPv4's do. */
-export const addressesOf = ({ addresses }: Link): string[] =>
-  addresses.map((one) => one.replace(/\/.*/, '')).filter((one) => isGlobal(one) || isInCidr(one, '169.254.0.0/16'))
 
 /** tailscaled listens at one port that it picks, for other members of its network. Of several, nobody knows which it is. */
 function withoutPeerApi({ name }: Link, ports: readonly number[], shared: ReadonlySet<number>): readonly number[] {
@@ -81,7 +65,8 @@ function listenersOn(protocol: BoundListener['protocol'], facts: Facts, later: E
     // `ss` may write an IPv4 address as ::ffff:192.0.2.1.
     const portsAt = (address: string) =>
       new Set(listeners.flatMap((one) => (one.address === '*' || isInCidr(one.address, address) ? one.port : [])))
-    const links = linksOfHost(node, later)
+    // NodeLocal DNSCache has a check of its own.
+    const links = linksOfHost(node, later.devicesOf).filter((link) => link.name !== 'nodelocaldns')
     const furtherOf = (link: Link) =>
       addressesOf(link).filter((one) => isOfFamily(one) && !usual.includes(one) && !isInCidr(one, podCidr ?? ''))
     const further = links.flatMap((link) =>

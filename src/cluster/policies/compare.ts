@@ -1,3 +1,4 @@
+import { podsBehind } from '../../access/kube/services.ts'
 import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
@@ -16,10 +17,9 @@ import {
 } from './ends.ts'
 import { type Enforcer, kubeRouter } from './enforcers.ts'
 import { triedExceptions } from './exceptions.ts'
-import { apiServers } from './node-addresses.ts'
-import { familiesOf } from './ranges.ts'
+import { apiServers, familiesOf } from './node-addresses.ts'
 import {
-  atNode,
+  atOwnNode,
   type Direction,
   directions,
   type End,
@@ -30,15 +30,19 @@ import {
   typesOf,
 } from './verdict.ts'
 
-const habits = ['bothWays', 'narrowestDecides', 'unknownPortOpens', 'sctp', 'inRange', 'seesLabel'] as const
+const habits = ['bothWays', 'narrowestDecides', 'unknownPortOpens', 'sctp', 'matches', 'seenAs', 'seesLabel'] as const
+type Habit = (typeof habits)[number]
 
 /**
- * The habit in which the two programs differ, or `several` together. `inRange` is of pods, and `toNodes` and `fromNodes` are the
- * same of nodes. `wholeNode`: Cilium can't tell the addresses of a pod's own node apart. `otherServers`: nor the servers.
- * `unlisted`: as `wholeNode` or `toNodes`, if a program listens there, which is not known.
+ * The habit in which the two programs differ, or `several` together. reasons.ts has the words. Of `matches`: `inRange`, `toNodes` and
+ * `fromNodes`. Of `seenAs`: `newRange` and `otherFamily` for pods, and `sender`, `wholeNode` and `exceptsNode` for nodes. `unlisted`:
+ * a difference at a node's further address, if a program listens there, which is not known.
  */
 export type Reason =
-  (typeof habits)[number] | 'toNodes' | 'fromNodes' | 'wholeNode' | 'otherServers' | 'unlisted' | 'several'
+  | Exclude<Habit, 'matches' | 'seenAs'>
+  | ('inRange' | 'toNodes' | 'fromNodes')
+  | ('newRange' | 'otherFamily' | 'sender' | 'wholeNode' | 'exceptsNode')
+  | ('unlisted' | 'several')
 
 /** What one policy means under Cilium, and does not mean today. */
 export interface PolicyDifference {
@@ -47,8 +51,10 @@ export interface PolicyDifference {
   /** `opens`: refused today, allowed under Cilium. */
   effect: 'opens' | 'closes'
   reason: Reason
-  /** `from -> to:port/protocol`, by workload. */
+  /** `from -> to:port/protocol`, by workload. Those to a port that the server declares come first. */
   connections: string[]
+  /** One of them is to the cluster's DNS. */
+  hasDns?: true
 }
 
 export interface PolicyComparison {
@@ -67,6 +73,7 @@ const mostSteps = 3_000_000
 
 /** Whether the two can read a policy differently at all. */
 function isSuspect({ spec }: Policy, later: Enforcer): boolean {
+  if (later.skipsCorrections) return true
   const peers = peersOf(spec)
   const ports = [...spec.ingress, ...spec.egress].flatMap((rule) => rule.ports)
   return (
@@ -80,11 +87,12 @@ function isSuspect({ spec }: Policy, later: Enforcer): boolean {
 /**
  * Compares what kube-router does today with what Cilium will do, for every connection that a policy can decide. Pods and
  * addresses that no policy can tell apart are tried once.
+ * @param today another than kube-router, such as the Cilium that runs
  */
-export function comparePolicies(facts: Facts, later: Enforcer): PolicyComparison {
+export function comparePolicies(facts: Facts, later: Enforcer, today: Enforcer = kubeRouter): PolicyComparison {
   // Only ranges tell the families apart.
-  const hasRange = facts.kube.policies.flatMap(blocksOf).some(({ cidr }) => cidr.includes(':'))
-  const all = (hasRange ? familiesOf(facts) : [facts]).map((family) => compareFamily(family, later))
+  const hasRange = facts.kube.policies.flatMap(blocksOf).length > 0
+  const all = (hasRange ? familiesOf(facts) : [facts]).map((family) => compareFamily(family, later, today))
   const differences = all.flatMap((one) => one.differences)
   return {
     differences: [...Map.groupBy(differences, keyOf).values()].flatMap((alike) => alike.slice(0, 1)),
@@ -95,31 +103,38 @@ export function comparePolicies(facts: Facts, later: Enforcer): PolicyComparison
 
 const keyOf = ({ policy, effect, reason }: Omit<PolicyDifference, 'connections'>) => `${policy} ${effect} ${reason}`
 
-function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
+function compareFamily(facts: Facts, later: Enforcer, today: Enforcer): PolicyComparison {
   const { policies } = facts.kube
   const exceptions = triedExceptions(facts)
   const [ends, ports, servers] = [endsOf(facts, exceptions.addresses), portFinder(facts), apiServers(facts)]
-  const evaluators = { today: evaluatorOf(facts.kube, kubeRouter), later: evaluatorOf(facts.kube, later) }
-  const reasonOf = reasonFinder(facts, later)
+  const evaluators = { today: evaluatorOf(facts.kube, today), later: evaluatorOf(facts.kube, later) }
+  const reasonOf = reasonFinder(facts, later, today)
   const steps = new Map<string, number>()
   const tried = new Set<string>()
-  const found = new Map<string, PolicyDifference>()
+  const found = new Map<string, Omit<PolicyDifference, 'connections'> & { all: Differing[] }>()
   let [alike, unlike] = [0, 0]
 
   const isToApi = ({ to, port, protocol }: Flow) =>
     to.kind === 'node' && protocol === 'TCP' && servers.some((one) => one.name === to.name && one.port === port)
-  /** The client's policies that allow the API at some server. Cilium has one entity for them all. */
-  const allowingApi = (flow: Flow, among: typeof servers): Policy[] =>
-    (flow.from.kind === 'pod' ? evaluators.today.selecting(flow.from.pod, 'Egress') : []).filter((policy) =>
-      among.some(({ name, address, port }) =>
-        evaluators.today.admits(policy, 'Egress', { ...flow, to: atNode(name, address), port }),
-      ),
-    )
+  const dns = facts.kube.services.find((one) => namespacedName(one) === 'kube-system/kube-dns')
+  const dnsPods = new Set(dns && podsBehind(facts.kube.pods, dns))
 
-  const note = ({ text, opens, reason, deciders }: Differing) => {
+  const note = (differing: Differing) => {
+    const { opens, reason, deciders } = differing
     for (const policy of deciders) {
       const one = { policy: namespacedName(policy), effect: opens ? 'opens' : 'closes', reason } as const
-      found.getOrInsert(keyOf(one), { ...one, connections: [] }).connections.push(text)
+      found.getOrInsert(keyOf(one), { ...one, all: [] }).all.push(differing)
+    }
+  }
+
+  function noteFlow(flow: Flow & Port, opens: boolean): void {
+    const { to, port } = flow
+    const text = isToApi(flow) ? flowText(flow, 'the API servers') : flowText(flow)
+    const isServed = ports.servedBy(to).some((one) => portKey(one) === portKey(flow))
+    const isDns = port === 53 && to.kind === 'pod' && dnsPods.has(to.pod)
+    for (const direction of differingEnds(evaluators, flow)) {
+      const [reason, deciders] = [reasonOf(flow, direction), decidersAt(evaluators, flow, direction)]
+      note({ text, opens, reason, deciders, isServed, isDns })
     }
   }
 
@@ -132,22 +147,13 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
       const spent = (steps.get(policy.namespace) ?? 0) + 2 * weight
       steps.set(policy.namespace, spent)
       if (spent > mostSteps) break
-      const [today, then] = [evaluators.today.verdict(flow).allowed, evaluators.later.verdict(flow).allowed]
-      const called =
-        then && !today && isToApi(flow)
-          ? servers.filter(({ name }) => flow.to.kind === 'node' && name === flow.to.name)
-          : []
-      // It is the same program at the same server, whichever address is called.
-      if (today === then || allowingApi(flow, called).length > 0) alike++
+      const then = evaluators.later.verdict(flow).allowed
+      if (evaluators.today.verdict(flow).allowed === then) alike++
       else {
         unlike++
         // To find the reason, each habit is tried.
         steps.set(policy.namespace, spent + 12 * weight)
-        const opens = then === true
-        const text = flowText(flow, isToApi(flow))
-        const ofApi = called.length > 0 ? allowingApi(flow, servers) : []
-        if (ofApi.length > 0) note({ text, opens, reason: 'otherServers', deciders: ofApi })
-        else note({ text, opens, reason: reasonOf(flow, opens), deciders: decidersOf(evaluators, flow) })
+        noteFlow(flow, then === true)
       }
     }
   }
@@ -162,7 +168,7 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
       const spent = (steps.get(from.pod.namespace) ?? 0) + 4 * Math.max(1, length)
       steps.set(from.pod.namespace, spent)
       if (spent > mostSteps) break
-      const differing = atListener(evaluators, from, listener, withRanges)
+      const differing = atListener(evaluators, reasonOf, from, listener, withRanges)
       if (differing === null) atListeners++
       else note(differing)
     }
@@ -170,7 +176,11 @@ function compareFamily(facts: Facts, later: Enforcer): PolicyComparison {
   const tooLarge = [...steps].filter(([, spent]) => spent > mostSteps).map(([namespace]) => namespace)
   return {
     differences: [...found.values()]
-      .map((one) => ({ ...one, connections: [...new Set(one.connections)].sort() }))
+      .map(({ all, ...one }): PolicyDifference => {
+        const texts = (isServed: boolean) => all.flatMap((own) => (own.isServed === isServed ? own.text : [])).sort()
+        const connections = [...new Set([...texts(true), ...texts(false)])]
+        return { ...one, connections, ...(all.some(({ isDns }) => isDns) && { hasDns: true }) }
+      })
       .sort((a, b) => (a.effect === b.effect ? (a.policy < b.policy ? -1 : 1) : a.effect === 'opens' ? -1 : 1)),
     // What was cut off is not known to be unchanged.
     unchanged: atListeners + (tooLarge.length > 0 ? alike : countFlows(sides.all, ends, ports) - unlike),
@@ -184,33 +194,32 @@ interface Differing {
   opens: boolean
   reason: Reason
   deciders: Iterable<Policy>
+  /** The server is known to have that port. */
+  isServed: boolean
+  isDns: boolean
 }
 
-/**
- * Judges a pod as if it ran on the listener's node, where it may start next. There, Cilium allows every address of the node if it
- * allows one. null: both decide alike.
- */
+/** Judges a pod as if it ran on the listener's node, where it may start next. null: both decide alike. */
 function atListener(
-  { today, later }: Evaluators,
+  evaluators: Evaluators,
+  reasonOf: ReturnType<typeof reasonFinder>,
   from: End,
-  { node, address, port, protocol, usual, isShared, guess }: BoundListener,
+  { node, address, port, protocol, isShared, guess }: BoundListener,
   policies: readonly Policy[],
 ): Differing | null {
-  const at = (one: string): Flow => ({ from, to: atNode(node, one), port, protocol })
-  const flows = [address, ...usual].map(at)
-  const opens = flows.some((flow) => later.verdict(flow).allowed)
-  if (opens === today.verdict(at(address)).allowed) return null
+  const flow: Flow = { from, to: atOwnNode(node, address), port, protocol }
+  const opens = evaluators.later.verdict(flow).allowed === true
+  if (opens === evaluators.today.verdict(flow).allowed) return null
   // A rule for the whole internet does not mean a port that it refuses at the node's usual address. A recorded call still blocks.
   const isNamed = policies.flatMap(blocksOf).some(({ cidr }) => !cidr.endsWith('/0') && isInCidr(address, cidr))
   if (isShared && (opens || !isNamed)) return null
   return {
-    text: flowText({ ...at(address), ...guess, to: { kind: 'address', address } }, false),
+    text: flowText({ ...flow, ...guess }, address),
     opens,
-    reason: guess ? 'unlisted' : opens ? 'wholeNode' : 'toNodes',
-    // What opens it is the correction of a policy that allows the node's usual address.
-    deciders: policies.filter((policy) =>
-      (opens ? flows : [at(address)]).some((flow) => today.admits(policy, 'Egress', flow)),
-    ),
+    reason: guess ? 'unlisted' : reasonOf(flow, 'Egress'),
+    deciders: decidersAt(evaluators, flow, 'Egress'),
+    isServed: guess === undefined,
+    isDns: false,
   }
 }
 
@@ -234,19 +243,27 @@ function involvedIn(
   return [...of(from, 'Egress'), ...of(to, 'Ingress')]
 }
 
-/** The policies because of which the two decide differently. */
-export function decidersOf(evaluators: Evaluators, flow: Flow): Set<Policy> {
+/** The ends whose policies together decide differently. */
+export const differingEnds = ({ today, later }: Evaluators, flow: Flow): Direction[] =>
+  directions.filter((direction) => today.allows(direction, flow) !== later.allows(direction, flow))
+
+function decidersAt(evaluators: Evaluators, flow: Flow, direction: Direction): Policy[] {
   const { today, later } = evaluators
-  const deciding = involvedIn(evaluators, flow).filter(({ policy, direction }) => {
-    const end = direction === 'Ingress' ? flow.to : flow.from
-    const selects = (evaluator: Evaluator) => end.kind === 'pod' && evaluator.selects(policy, end.pod, direction)
-    return (
-      selects(today) !== selects(later) ||
-      today.admits(policy, direction, flow) !== later.admits(policy, direction, flow)
-    )
-  })
-  return new Set(deciding.map(({ policy }) => policy))
+  const end = direction === 'Ingress' ? flow.to : flow.from
+  if (end.kind !== 'pod') return []
+  const involved = involvedIn(evaluators, flow).flatMap((one) => (one.direction === direction ? one.policy : []))
+  const deciding = involved.filter(
+    (policy) =>
+      today.selects(policy, end.pod, direction) !== later.selects(policy, end.pod, direction) ||
+      today.admits(policy, direction, flow) !== later.admits(policy, direction, flow),
+  )
+  // A correction of Cilium's own kind has decided, for these policies.
+  return deciding.length > 0 ? deciding : [...later.selecting(end.pod, direction)]
 }
+
+/** The policies because of which the two decide differently. */
+export const decidersOf = (evaluators: Evaluators, flow: Flow): Set<Policy> =>
+  new Set(differingEnds(evaluators, flow).flatMap((direction) => decidersAt(evaluators, flow, direction)))
 
 /** A pod that policies select in one direction, for either program. Places are those in the list of ends. */
 interface Side {
@@ -315,15 +332,21 @@ function countFlows(sides: readonly Side[], ends: Record<Direction, readonly End
   return count
 }
 
-/** Finds the one habit that makes the difference: today's program with only this habit of the other. */
-export function reasonFinder(facts: Facts, later: Enforcer) {
-  const mixed = habits.map((habit) => ({
-    habit,
-    evaluator: evaluatorOf(facts.kube, { ...kubeRouter, [habit]: later[habit] }),
-  }))
-  return (flow: Flow, allowed: boolean): Reason => {
-    const habit = mixed.find(({ evaluator }) => evaluator.verdict(flow).allowed === allowed)?.habit ?? 'several'
-    if (habit !== 'inRange') return habit
-    return flow.to.kind === 'node' ? 'toNodes' : flow.from.kind === 'node' ? 'fromNodes' : habit
+/** Finds the one habit because of which an end's policies decide differently: today's program with only this habit of the other. */
+export function reasonFinder({ kube }: Facts, later: Enforcer, today: Enforcer = kubeRouter) {
+  const before = evaluatorOf(kube, today)
+  const mixed = habits.map((habit) => ({ habit, evaluator: evaluatorOf(kube, { ...today, [habit]: later[habit] }) }))
+  return (flow: Flow, direction: Direction): Reason => {
+    const was = before.allows(direction, flow)
+    const habit = mixed.find(({ evaluator }) => evaluator.allows(direction, flow) !== was)?.habit ?? 'several'
+    if (habit !== 'matches' && habit !== 'seenAs') return habit
+    const peer = direction === 'Ingress' ? flow.from : flow.to
+    if (peer.kind === 'pod' && !peer.pod.hostNetwork) {
+      const address = peer.pod.ip ?? ''
+      if (habit === 'matches') return 'inRange'
+      return later.seenAs({ role: 'pod', address }).includes(address) ? 'otherFamily' : 'newRange'
+    }
+    if (direction === 'Ingress') return habit === 'matches' ? 'fromNodes' : 'sender'
+    return habit === 'matches' ? 'toNodes' : was ? 'exceptsNode' : 'wholeNode'
   }
 }

@@ -7,7 +7,7 @@ import type { PolicyPeer } from '../../access/kube/policy-spec.ts'
 import { rangeFinder } from '../../model/facts/cidr.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { rangesOf } from './ends.ts'
-import type { Enforcer } from './enforcers.ts'
+import { type Enforcer, inRange } from './enforcers.ts'
 import { podFinder } from './selectors.ts'
 import {
   areOpen,
@@ -84,14 +84,15 @@ function grantReader(kube: Facts['kube'], ends: readonly End[], { enforcer, sele
 }
 
 /** The ends in groups that no range can tell apart. */
-function byRanges({ policies }: Facts['kube'], ends: readonly End[], { inRange }: Enforcer) {
+function byRanges({ policies }: Facts['kube'], ends: readonly End[], enforcer: Enforcer) {
   const rangesWith = rangeFinder(rangesOf(policies))
   const all = ends.flatMap((end, place) => {
     const address = end.kind === 'pod' ? end.pod.ip : end.kind === 'address' ? end.address : null
-    return address === null ? [] : { what: end.kind === 'pod' ? ('pod' as const) : ('other' as const), address, place }
+    return address ? { role: end.kind === 'pod' ? ('pod' as const) : ('other' as const), address, place } : []
   })
-  return [...Map.groupBy(all, ({ what, address }) => `${what} ${rangesWith(address)}`).values()].map((alike) => ({
-    isIn: (cidr: string) => alike[0] !== undefined && inRange(alike[0].what, alike[0].address, cidr),
+  const keyOf = (peer: (typeof all)[number]) => `${peer.role} ${enforcer.seenAs(peer).flatMap(rangesWith)}`
+  return [...Map.groupBy(all, keyOf).values()].map((alike) => ({
+    isIn: (cidr: string) => alike[0] !== undefined && inRange(enforcer, alike[0], cidr),
     set: union(alike.map(({ place }) => only(place))),
   }))
 }

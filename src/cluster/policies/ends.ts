@@ -7,6 +7,7 @@ import { workloadTitle } from '../pods/workload.ts'
 import { apiServers, externalIpsOf, gatewayOf, senderAddress, translatedPorts } from './node-addresses.ts'
 import {
   atNode,
+  atOwnNode,
   type Block,
   blocksIn,
   type Direction,
@@ -82,23 +83,29 @@ const otherEnds = ({ nodes }: Facts['kube'], addresses: readonly string[]): End[
     address,
   }))
 
-/** Both lists have the same pods and machines at the same places. A node sends from another address than it is called at. */
+/** The addresses at which pods usually call a node. */
+export function calledAddresses(facts: Facts, { name, internalIp }: Facts['kube']['nodes'][number]): string[] {
+  const all = [
+    internalIp,
+    ...apiServers(facts).flatMap((one) => (one.name === name ? one.address : [])),
+    ...externalIpsOf(facts.nodes[name]).filter((one) => isIP(one) === isIP(internalIp)),
+  ]
+  return [...new Set(all)].filter((address) => address !== '')
+}
+
+/**
+ * Both lists have the same pods and machines at the same places. A node sends from another address than it is called at. Each is
+ * called as the pod's own: Cilium reads a range for the other nodes either as kube-router does, or as for that one.
+ */
 export function endsOf(facts: Facts, addresses: readonly string[]): Record<Direction, End[]> {
   const { kube } = facts
   const common = [...representatives(kube).map((pod): End => ({ kind: 'pod', pod })), ...otherEnds(kube, addresses)]
-  const node = (name: string, address: string): End[] => (address === '' ? [] : [atNode(name, address)])
-  const servers = apiServers(facts)
-  const calledAt = ({ name, internalIp }: Facts['kube']['nodes'][number]) =>
-    new Set([
-      internalIp,
-      ...servers.flatMap((one) => (one.name === name ? one.address : [])),
-      ...externalIpsOf(facts.nodes[name]).filter((one) => isIP(one) === isIP(internalIp)),
-    ])
+  const senders = kube.nodes.map((node) => [node.name, senderAddress(facts, node)] as const)
   return {
-    Ingress: [...common, ...kube.nodes.flatMap((one) => node(one.name, senderAddress(facts, one)))],
+    Ingress: [...common, ...senders.flatMap(([name, address]) => (address === '' ? [] : atNode(name, address)))],
     Egress: [
       ...common,
-      ...kube.nodes.flatMap((one) => [...calledAt(one)].flatMap((address) => node(one.name, address))),
+      ...kube.nodes.flatMap((node) => calledAddresses(facts, node).map((one) => atOwnNode(node.name, one))),
     ],
   }
 }
@@ -175,5 +182,5 @@ function nameOf(end: End): string {
 }
 
 /** `shop/web -> shop/db:5432/tcp` */
-export const flowText = ({ from, to, port, protocol, isOther }: Flow & Port, isApi: boolean): string =>
-  `${nameOf(from)} -> ${isApi ? 'the API servers' : nameOf(to)}:${isOther ? 'other ports' : `${port}/${protocol.toLowerCase()}`}`
+export const flowText = ({ from, to, port, protocol, isOther }: Flow & Port, name = nameOf(to)): string =>
+  `${nameOf(from)} -> ${name}:${isOther ? 'other ports' : `${port}/${protocol.toLowerCase()}`}`

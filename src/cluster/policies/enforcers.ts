@@ -6,8 +6,12 @@ import { isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { isOnK3sRange } from '../cilium/kept-range.ts'
 import { assumedForPolicies, matchesPodsByCidr, takesEverythingForWorld } from '../cilium/release-table.ts'
+import { chartVersionOf } from '../cilium/standing.ts'
+import { backendOf } from '../flannel/network.ts'
 import { devicesOf, type Link } from '../values/devices.ts'
 import { isOn } from '../values/paths.ts'
+import { matchModesIn } from '../values/range-matching.ts'
+import { type Peer, type SeenAs, seenByCilium } from './identities.ts'
 import { apiServers } from './node-addresses.ts'
 
 /*
@@ -28,13 +32,17 @@ export interface Enforcer {
   unknownPortOpens: boolean
   /** Rules for SCTP have an effect. */
   sctp: boolean
-  /** Whether an ipBlock matches this address of a pod, a node or another machine. */
-  inRange(what: 'pod' | 'node' | 'other', address: string, cidr: string): boolean
+  /** Whether this range can match pods, or nodes, at all. */
+  matches(what: 'pods' | 'nodes', cidr: string): boolean
+  /** The addresses that stand for a peer. A range that has one of them has the peer. */
+  seenAs: SeenAs
   /** Whether selectors see this label of a pod. */
   seesLabel(key: string): boolean
   /** Cilium's devices. Their addresses are the node's, and no longer those of other machines. */
   devicesOf?(node: NodeFacts): Link[]
-  /** The corrections of Cilium's own kind, and the addresses of their entity `kube-apiserver`. */
+  /** As if the NetworkPolicies that an earlier release has added were gone. */
+  skipsCorrections?: true
+  /** That release's corrections of Cilium's own kind, and the addresses of their entity `kube-apiserver`. */
   forNodes?: { policies: readonly NodePolicy[]; apiAddresses: readonly string[] }
 }
 
@@ -44,9 +52,15 @@ export const kubeRouter: Enforcer = {
   narrowestDecides: true,
   unknownPortOpens: true,
   sctp: true,
-  inRange: (_what, address, cidr) => isInCidr(address, cidr),
+  matches: () => true,
+  seenAs: ({ address }) => [address],
   seesLabel: () => true,
 }
+
+/** Whether a range, or an exception, has this peer. */
+export const inRange = ({ matches, seenAs }: Enforcer, peer: Peer, cidr: string): boolean =>
+  (peer.role === 'other' || matches(peer.role === 'pod' ? 'pods' : 'nodes', cidr)) &&
+  seenAs(peer).some((address) => isInCidr(address, cidr))
 
 export interface CiliumSettings {
   version: string
@@ -54,54 +68,45 @@ export interface CiliumSettings {
   values: Readonly<Record<string, unknown>>
 }
 
-/** Cilium with these settings of the inventory. */
-export function ciliumWith({ version, move, values }: CiliumSettings): Enforcer {
-  const modes = [values.policyCIDRMatchMode].flat()
-  const inCluster: Record<'pod' | 'node', boolean> = {
-    pod: modes.includes('pods') && matchesPodsByCidr(version),
-    node: modes.includes('nodes'),
-  }
+/** Cilium with these settings, on this cluster. */
+export function ciliumOn(facts: Facts, { version, move, values }: CiliumSettings): Enforcer {
+  const modes = matchModesIn(values).filter((mode) => mode !== 'pods' || matchesPodsByCidr(version))
   // `matchesCIDRWildcard` in Cilium's pkg/policy/types/selector.go
-  const worldOnly = takesEverythingForWorld(version) && !inCluster.pod
+  const worldOnly = takesEverythingForWorld(version) && !modes.includes('pods')
+  const isNative = values.routingMode ? values.routingMode === 'native' : backendOf(facts) === 'host-gw'
+  const devices = (node: NodeFacts) => devicesOf(node, values)
+  const { corrections: policies } = facts.kube.cilium
   return {
     bothWays: false,
     narrowestDecides: false,
     unknownPortOpens: false,
     sctp: isOn(values, 'sctp.enabled'),
-    inRange(what, address, cidr) {
-      if (what === 'other') return isInCidr(address, cidr)
-      if (!inCluster[what] || (worldOnly && /\/0$/.test(cidr))) return false
-      // After the move, pods have addresses from Cilium's range, unless they keep theirs.
-      return isInCidr(what === 'pod' && move.kind === 'restart' ? move.podCidr : address, cidr)
-    },
+    matches: (what, cidr) => modes.includes(what) && !(worldOnly && cidr.endsWith('/0')),
+    seenAs: seenByCilium(facts, move, isNative, devices),
     seesLabel: labelFilter(typeof values.labels === 'string' ? values.labels : ''),
-    devicesOf: (node) => devicesOf(node, values),
+    devicesOf: devices,
+    ...(policies && { forNodes: { policies, apiAddresses: apiServers(facts).map(({ address }) => address) } }),
   }
 }
 
-/** Cilium with these settings, and with the corrections of its own kind that the cluster has. */
-export function ciliumOn(facts: Facts, settings: CiliumSettings): Enforcer {
-  const { corrections: policies } = facts.kube.cilium
-  const apiAddresses = policies ? apiServers(facts).map(({ address }) => address) : []
-  return { ...ciliumWith(settings), ...(policies && { forNodes: { policies, apiAddresses } }) }
-}
-
-/** Cilium as it runs, by its ConfigMap. Without one: with its default settings. */
-export function ciliumOf(facts: Facts): Enforcer {
-  const { config, chart } = facts.kube.cilium
-  if (config === null) return cilium
-  return ciliumOn(facts, {
-    version: semver.valid(chart?.version ?? null) ?? assumedForPolicies,
+/** By Cilium's ConfigMap. Without one: its defaults. */
+export function runningSettings(facts: Facts): CiliumSettings {
+  const config = facts.kube.cilium.config ?? {}
+  return {
+    version: semver.valid(chartVersionOf(facts)) ?? assumedForPolicies,
     move: isOnK3sRange(facts) ? { kind: 'in-place' } : parseMove(config['cluster-pool-ipv4-cidr'] ?? defaultPodCidr),
     values: {
-      policyCIDRMatchMode: (config['policy-cidr-match-mode'] ?? '').split(/[ ,]+/),
+      policyCIDRMatchMode: config['policy-cidr-match-mode'],
+      routingMode: config['routing-mode'],
       labels: config.labels,
       devices: config.devices,
       forceDeviceDetection: config['force-device-detection'] === 'true',
       sctp: { enabled: config['enable-sctp'] === 'true' },
     },
-  })
+  }
 }
+
+export const ciliumOf = (facts: Facts): Enforcer => ciliumOn(facts, runningSettings(facts))
 
 /** Cilium's own list: pkg/labelsfilter/filter.go in 1.18. With `!`: ignored. */
 const defaultLabels = [
@@ -144,6 +149,3 @@ function labelFilter(added: string): (key: string) => boolean {
   }
   return (key) => known.getOrInsertComputed(key, isSeen)
 }
-
-/** Cilium with its default settings. */
-export const cilium: Enforcer = ciliumWith({ version: assumedForPolicies, move: parseMove(defaultPodCidr), values: {} })

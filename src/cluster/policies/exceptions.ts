@@ -9,7 +9,7 @@ import { placedRules } from './ranges.ts'
 import { blocksIn, type Policy } from './verdict.ts'
 
 /** The exceptions that another range of the same rule allows. */
-export const contestedIn = (policy: Policy): string[] =>
+const contestedIn = (policy: Policy): string[] =>
   placedRules(policy).flatMap(({ rule }) => {
     const blocks = blocksIn(rule)
     const isAllowed = (one: string) =>

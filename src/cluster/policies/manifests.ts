@@ -1,5 +1,3 @@
-import { LRUCache } from 'lru-cache'
-import { parse } from 'yaml'
 import { yamlText } from '../../base/yaml-text.ts'
 import { type Policy, typesOf } from './verdict.ts'
 
@@ -19,24 +17,7 @@ export function trimmed(value: unknown): unknown {
   return Object.fromEntries(entries.map(([key, one]) => [key, trimmed(one)]))
 }
 
-/** Manifests by their JSON, and the reverse. A plan needs each many times, and YAML takes longer than the rest of a correction. */
-const cacheOf = () => new LRUCache<string, string>({ maxSize: 10_000_000, sizeCalculation: (text) => text.length })
-const [manifests, objects] = [cacheOf(), cacheOf()]
-
-export function manifestOf(object: object): string {
-  const json = JSON.stringify(trimmed(object))
-  const manifest = manifests.get(json) ?? yamlText(JSON.parse(json))
-  manifests.set(json, manifest)
-  objects.set(manifest, json)
-  return manifest
-}
-
-/** @param manifest this program wrote it */
-export function parseManifest(manifest: string): unknown {
-  const json = objects.get(manifest) ?? JSON.stringify(parse(manifest))
-  objects.set(manifest, json)
-  return JSON.parse(json)
-}
+export const manifestOf = (object: object): string => yamlText(trimmed(object))
 
 /** A NetworkPolicy as it is, to put it back later. */
 export function policyManifest({ namespace, name, spec }: Policy, labels?: Record<string, string>): string {
@@ -55,10 +36,13 @@ export function policyManifest({ namespace, name, spec }: Policy, labels?: Recor
 }
 
 /** Of a second policy beside the owner's. A name may have 253 characters. */
-export const metadataBeside = ({ namespace, name }: Policy, suffix: string, labels: Record<string, string> = {}) => ({
-  name: `${name.slice(0, 253 - suffix.length - 1)}-${suffix}`,
-  namespace,
-  labels: { 'app.kubernetes.io/managed-by': 'cni-migrate', ...labels },
+export const nameBeside = ({ name }: Policy, suffix: string): string =>
+  `${name.slice(0, 253 - suffix.length - 1)}-${suffix}`
+
+export const metadataBeside = (policy: Policy, suffix: string) => ({
+  name: nameBeside(policy, suffix),
+  namespace: policy.namespace,
+  labels: { 'app.kubernetes.io/managed-by': 'cni-migrate' },
 })
 
 /** A second policy for the same pods. Policies add up, so the existing one stays as it is, and deleting this one undoes it. */

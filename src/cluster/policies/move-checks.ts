@@ -1,65 +1,32 @@
 /** Whether the NetworkPolicies mean the same once the pods are on Cilium. Pure. */
 
-import type { Finding } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
-import type { Facts } from '../../model/facts/facts.ts'
-import { trialRuns } from '../../model/rules/effects.ts'
-import type { Rule, Situation } from '../../model/rules/rule.ts'
+import type { Rule } from '../../model/rules/rule.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { asBeforeMove } from '../cilium/before-move.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
 import { isOn } from '../values/paths.ts'
+import { withMatchMode } from '../values/range-matching.ts'
 import {
   deniedAlike,
   hostNetworkPeers,
-  letRunCorrect,
   noHostNetworkPeer,
   pingUnderPolicies,
   policiesSame,
   sameConnections,
 } from './checks.ts'
-import type { Correction } from './correction.ts'
+import { withPlannedCorrections } from './earlier-releases/correction.ts'
 import { callersStayAdmitted } from './node-port-calls.ts'
 import { nodePortsSame } from './node-ports.ts'
 import { sameClients } from './outside-clients.ts'
 import { translatedPortsSame } from './translated-ports.ts'
 
-/** A rule counts on corrections only while a step will still make them. Afterwards, it judges those that the cluster has. */
-export const withCorrectionsToCome = ({ inventory, effects }: Situation): Inventory => ({
-  ...inventory,
-  cilium: { ...inventory.cilium, correctPolicies: effects.has('corrects-policies') },
-})
-
-function howToGetCorrection({ inventory, allEffects }: Situation): string {
-  if (!inventory.cilium.correctPolicies) return letRunCorrect
-  return allEffects.has('corrects-policies')
-    ? 'this policy is newer than the run, or something has undone its correction. Write it so that both read it alike: docs/policies.md#ipblock. Or stop what undoes corrections, run migrate rollback, and make a new plan'
-    : 'add the steps policies-corrected and policies-allow-nodes to your runbook'
-}
-
-function differences(now: Facts, run: Situation): Finding[] {
-  const inventory = withCorrectionsToCome(run)
-  return [...policiesSame(now, inventory), ...translatedPortsSame(now, inventory)].map((one) =>
-    one.fix === letRunCorrect ? { ...one, fix: howToGetCorrection(run) } : one,
-  )
-}
-
-const correctedBy = ({ made }: Situation): string[] =>
-  made.flatMap(({ change }): Correction[] => Object(change).corrections ?? []).map(({ policy }) => policy)
-
-/** In the trial, an owner writes new policies for Cilium. Only those that the run has corrected must keep their meaning. */
-function correctionsLost(now: Facts, run: Situation): Finding[] {
-  const corrected = new Set(correctedBy(run))
-  return differences(now, run).filter(({ accept }) => accept?.some((name) => corrected.has(name.replace(/^.*:/, ''))))
-}
-
-const toRange = (cidr: string) => ({
+const toRange = (cidr: string, except: string[] = []) => ({
   name: 'out',
   spec: {
     podSelector: () => ({ matchLabels: {}, matchExpressions: [] }),
     policyTypes: ['Egress'],
     ingress: [],
-    egress: [{ to: [{ podSelector: null, namespaceSelector: null, ipBlock: { cidr, except: [] } }], ports: [] }],
+    egress: [{ to: [{ podSelector: null, namespaceSelector: null, ipBlock: { cidr, except } }], ports: [] }],
   },
 })
 
@@ -71,26 +38,30 @@ export const policiesMeanTheSame: Rule = {
     'policies-not-compared:NAMESPACE':
       'that namespace has too many pods, policies or overlapping exceptions to compare them all',
   },
-  about: ['switches-pods', 'ends-trial'],
+  about: ['switches-pods'],
   step: 'policies-same',
-  when: (run) => !trialRuns(run) || correctedBy(run).length > 0,
-  ...asBeforeMove(['kube', 'unit', 'k3s', 'host', 'network'], (now, run) =>
-    trialRuns(run)
-      ? correctionsLost(now, run)
-      : [...differences(now, run), ...hostNetworkPeers(now), pingUnderPolicies(now)],
-  ),
+  ...asBeforeMove(['kube', 'unit', 'k3s', 'host', 'network'], (now, run) => {
+    const [then, { cilium }] = [withPlannedCorrections(now, run), withMatchMode(run)]
+    return [
+      ...policiesSame(then, cilium),
+      ...translatedPortsSame(then, cilium),
+      ...hostNetworkPeers(now),
+      pingUnderPolicies(now),
+    ]
+  }),
   reason:
-    'Cilium reads some NetworkPolicies differently from kube-router. The run [corrects](../policies.md#corrections) what it can, early and once. So a policy that is written later stops the switch too, as does a correction that a pipeline has undone. In the trial, that stops the commit.',
-  remedy: 'Name pods by their labels, and let a range cover all nodes or none.',
+    'The move sets `policyCIDRMatchMode`, so that an `ipBlock` matches pods and nodes. Cilium still reads [some NetworkPolicies](../policies.md#differences) differently from kube-router, and the run changes none of them. A policy that is written after the plan stops the switch too.',
+  remedy: 'Apply the edit that `migrate policies -o FOLDER` writes. Name pods by their labels.',
   restsOn: {
-    source: 'kube-router v2.12.1, pkg/controllers/netpol/policy.go; Cilium v1.19.6, pkg/policy/types/selector.go',
+    seen: "an egress rule for `0.0.0.0/0` except the pod range lost the pod's own node, and one for the pod range opened that node",
+    source: 'kube-router v2.12.1, pkg/controllers/netpol/policy.go; Cilium v1.20.6, pkg/policy/types/selector.go',
   },
   examples: [
     {
-      fires: { 'kube.policies+': toRange('192.168.77.21/32') },
+      fires: { 'kube.policies+': toRange('10.42.0.0/16') },
       remedy: { 'kube.policies.1.spec.egress.0.to.0.ipBlock.cidr': '0.0.0.0/0' },
     },
-    { in: 'prepared', fires: { 'kube.policies+': toRange('0.0.0.0/0') }, remedy: 'undo' },
+    { in: 'prepared', fires: { 'kube.policies+': toRange('0.0.0.0/0', ['10.42.0.0/16']) }, remedy: 'undo' },
   ],
 }
 
@@ -106,11 +77,11 @@ export const policiesSeeSameClients: Rule = {
   about: ['switches-pods'],
   step: 'policies-same',
   ...asBeforeMove(['kube', 'unit', 'k3s', 'host', 'network'], (now, run) => [
-    ...callersStayAdmitted(now, withCorrectionsToCome(run)),
+    ...callersStayAdmitted(withPlannedCorrections(now, run), withMatchMode(run)),
     ...nodePortsSame(now),
   ]),
   reason:
-    "Behind a NodePort, host port or load balancer, kube-router judges the true client. Cilium judges the source that is left after a node has masqueraded it, and no `ipBlock` matches a node. IPv4 and IPv6 count separately. No recording shows the calls of a node's own programs, so an `ipBlock` for the LAN that admits other nodes to such a port blocks even without a recorded call.",
+    "Behind a NodePort, host port or load balancer, kube-router judges the true client. Cilium judges the source that is left after a node has masqueraded it. IPv4 and IPv6 count separately. No recording shows the calls of a node's own programs, so an `ipBlock` for the LAN that admits other nodes to such a port blocks even without a recorded call.",
   remedy: "Set `externalTrafficPolicy: Local`, and let pods use the Service's own name.",
   restsOn: { seen: 'docs/traffic.md' },
   examples: [

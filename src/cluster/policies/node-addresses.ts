@@ -2,9 +2,13 @@
 import { isIP } from 'node:net'
 import { freeAddressIn, isInCidr } from '../../model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
+import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
 import { backendOf, flannelAddress } from '../flannel/network.ts'
 
 type Node = Facts['kube']['nodes'][number]
+
+export const familiesOf = (facts: Facts): Facts[] =>
+  isDualStack(facts.kube) ? [facts, inFamilyOf(facts, { ipv6: true })] : [facts]
 
 /**
  * From which address a node reaches the pods of other nodes. flannel's tunnel has the first address of the node's pod range, and

@@ -17,14 +17,13 @@ import { flowNameOf } from '../pods/workload.ts'
 import { balancesInPods } from '../values/datapath.ts'
 import { returnsDirectly } from '../values/ends.ts'
 import type { Values } from '../values/paths.ts'
-import { whyDifferent } from './checks.ts'
+import { withMatchMode } from '../values/range-matching.ts'
 import { ruleName, selects } from './cilium-rules.ts'
-import { afterMove } from './corrections.ts'
 import { isAlive } from './ends.ts'
 import { ciliumOf, ciliumOn } from './enforcers.ts'
-import { senderAddress, translatedPorts } from './node-addresses.ts'
-import { refusingPolicies, sameClients } from './outside-clients.ts'
-import { familiesOf } from './ranges.ts'
+import { familiesOf, senderAddress, translatedPorts } from './node-addresses.ts'
+import { refusingPolicies, sameClients, strangerLike } from './outside-clients.ts'
+import { whyDifferent } from './reasons.ts'
 import { type PodCall, portsOfNodes } from './translation.ts'
 import { atNode, type Direction, type Evaluator, evaluatorOf, type Flow, refusersOf } from './verdict.ts'
 import { podsByWorkload } from './waiting.ts'
@@ -102,11 +101,11 @@ export const notJudged =
 const fromNode = (name: string, address: string, call: PodCall): Flow => ({ ...call, from: atNode(name, address) })
 
 /** Cilium's policies as they are, or as the move leaves them. */
-function judgeOf(facts: Facts, { cilium }: Inventory): Evaluator {
-  if (facts.kube.cilium.config !== null) return evaluatorOf(facts.kube, ciliumOf(facts))
-  const then = afterMove(facts, cilium).facts
-  return evaluatorOf(then.kube, ciliumOn(then, cilium))
-}
+const judgeOf = (facts: Facts, inventory: Inventory): Evaluator =>
+  evaluatorOf(
+    facts.kube,
+    facts.kube.cilium.config === null ? ciliumOn(facts, withMatchMode({ facts, inventory }).cilium) : ciliumOf(facts),
+  )
 
 /**
  * For native routing. The server's policy then sees the calling pod instead of its node.
@@ -154,7 +153,7 @@ export function routedCallersAdmitted(
 
 /**
  * For a move. Today a call of another node's port comes from the address of the caller's node, which an ipBlock for the LAN has.
- * Cilium sees a node, which no ipBlock matches, or with native routing the calling pod. No node records such calls of its own
+ * Where the node that is called masquerades it, Cilium sees a stranger, and with native routing it sees the calling pod. No node records such calls of its own
  * programs (node-program/internal/flows/recorder.go), so with a tunnel these count whatever the recording has.
  */
 export function callersStayAdmitted(facts: Facts, inventory: Inventory): Finding[] {
@@ -162,29 +161,30 @@ export function callersStayAdmitted(facts: Facts, inventory: Inventory): Finding
   const today = evaluatorOf(facts.kube)
   const withIpv6 = { ...facts, kube: { ...facts.kube, services: facts.kube.services.filter((one) => one.clusterIp6) } }
   const admitted = [facts, ...familiesOf(withIpv6).slice(1)].flatMap((family) =>
-    portsOfNodes(family.kube).flatMap(({ name, behind }) =>
+    portsOfNodes(family.kube).flatMap(({ name, behind, isLocal }) =>
       behind.flatMap((call) => {
         const policies = isAlive(call.to.pod) ? today.selecting(call.to.pod, 'Ingress') : []
         return (policies.length === 0 ? [] : family.kube.nodes).flatMap((node) => {
           const flow = fromNode(node.name, node.internalIp, call)
           // Where a policy admits the node at the pod's own address too, the comparison of policies judges it.
           if (today.verdict(fromNode(node.name, senderAddress(family, node), call)).allowed) return []
-          return policies.filter((one) => today.admits(one, 'Ingress', flow)).map((policy) => ({ name, flow, policy }))
+          const seen = isLocal ? flow : { ...flow, from: strangerLike(node.internalIp) }
+          return policies
+            .filter((one) => today.admits(one, 'Ingress', flow))
+            .map((policy) => ({ name, seen, policy, isLocal }))
         })
       }),
     ),
   )
   if (admitted.length === 0) return []
   const later = judgeOf(facts, inventory)
-  const lost = admitted.filter(({ flow }) => later.verdict(flow).allowed === false)
+  const lost = admitted.filter(({ seen }) => later.verdict(seen).allowed === false)
   return [...Map.groupBy(lost, ({ name }) => name)].map(([name, some]) => {
-    const localFirst = facts.kube.services.some((one) => namespacedName(one) === name && !one.localOnly)
-      ? `first set externalTrafficPolicy: Local on ${name}, or the next edit admits every client that another node masquerades. Then `
-      : ''
+    const isLocal = some.every((one) => one.isLocal)
     return sameClients.harms(
       [`node-port-callers:${name}`],
-      `programs on other nodes, and their pods, would lose the NodePort or host port of ${name}. ${firstFew([...new Set(some.map(({ policy }) => namespacedName(policy)))])} admits the address of the caller's node, which no ipBlock matches under Cilium`,
-      `${localFirst}${whyDifferent('fromNodes').fix}`,
+      `programs on other nodes, and their pods, would lose the NodePort or host port of ${name}. ${firstFew([...new Set(some.map(({ policy }) => namespacedName(policy)))])} admits the address of the caller's node, ${isLocal ? 'and this Cilium does not match nodes by that ipBlock' : 'and Cilium will see only that the call was masqueraded'}`,
+      isLocal ? whyDifferent('toNodes').fix : `set externalTrafficPolicy: Local on ${name}`,
     )
   })
 }

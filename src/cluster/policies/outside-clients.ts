@@ -20,6 +20,7 @@ export const stranger: End = { kind: 'address', address: '240.0.0.1' }
 const stranger6: End = { kind: 'address', address: '100::1' }
 
 const isIpv6 = (address: string): boolean => address.includes(':')
+export const strangerLike = (address: string): End => (isIpv6(address) ? stranger6 : stranger)
 
 /** In `accept`. The move and the stage `addresses` can do the same harm. */
 export const outsideClientsOf = (service: Pick<Service, 'namespace' | 'name'>): string =>

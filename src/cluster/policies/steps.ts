@@ -1,32 +1,37 @@
 import { bind } from '../../engine/model.ts'
-import type { StepTable } from '../../model/steps/declare.ts'
-import { minutes, onCluster } from '../../model/steps/step.ts'
-import { nodesAllowed, policiesCorrected } from './corrected.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import type { PlanningContext, StepTable } from '../../model/steps/declare.ts'
+import { minutes, onCluster, preflightGate } from '../../model/steps/step.ts'
 import { admissionRemoved } from './earlier-releases/admission.ts'
+import { nodesAllowed, policiesCorrected } from './earlier-releases/corrected.ts'
+import { correctionsToCome } from './earlier-releases/correction.ts'
+import { correctionsCanGo, correctionsLeft } from './earlier-releases/left.ts'
+import { correctionsRemoved } from './earlier-releases/removed.ts'
 
 const ofPolicies = { ...onCluster, undoWhileDown: 'waits', timeoutMs: minutes(2) } as const
-const risk = 'a correction does not follow later edits of your policy. migrate export writes the corrections for Git'
 
-/** The plan of a move has them even if it corrects nothing. A policy may be newer than the plan. */
-export const policySteps = {
-  'policies-corrected': ({ inventory: { cilium } }) => ({
+export const hasCorrections = ({ kube }: Facts): boolean => correctionsLeft(kube).length > 0
+
+/** No new plan has such a step. A run of an earlier release makes the corrections that its plan shows. */
+const correcting = (id: string, operation: typeof policiesCorrected, context: PlanningContext) =>
+  ({
     ...ofPolicies,
-    title: 'Correct NetworkPolicies that mean something else under Cilium',
-    why: 'The corrections change nothing under kube-router. Under Cilium, the corrected policies will mean what they mean today.',
-    operation: bind(policiesCorrected, () => cilium),
+    why: 'Only a run that 0.33 or an earlier release has begun makes corrections.',
+    operation: bind(operation, (now) => correctionsToCome(now, context, [id])),
     effects: ['corrects-policies'],
-    risk,
-    when: () => cilium.correctPolicies,
+    risk: 'a correction does not follow later edits of your policy. The runbook after-update removes the corrections',
+    when: () => context.begun?.steps.some(({ stepId }) => stepId === id) === true,
+  }) as const
+
+export const policySteps = {
+  'policies-corrected': (context) => ({
+    title: 'Correct NetworkPolicies that mean something else under Cilium',
+    ...correcting('policies-corrected', policiesCorrected, context),
   }),
 
-  'policies-allow-nodes': ({ inventory: { cilium } }) => ({
-    ...ofPolicies,
+  'policies-allow-nodes': (context) => ({
     title: 'Add CiliumNetworkPolicies for the nodes that your policies allow by ipBlock',
-    why: 'Under Cilium, an ipBlock matches no node and no API server. These policies are in force before Cilium enforces any.',
-    operation: bind(nodesAllowed, () => cilium),
-    effects: ['corrects-policies'],
-    risk,
-    when: () => cilium.correctPolicies,
+    ...correcting('policies-allow-nodes', nodesAllowed, context),
   }),
 
   'policies-protected': {
@@ -36,5 +41,25 @@ export const policySteps = {
     operation: bind(admissionRemoved, () => undefined),
     risk: 'none',
     when: ({ kube }) => kube.protectedPolicies !== undefined,
+  },
+
+  'corrections-can-go': {
+    ...preflightGate({
+      title: 'The corrections of an earlier release can go',
+      why: 'A correction goes on allowing what you close in its policy. It stays as long as a connection depends on it.',
+      reads: ['kube', 'installation', 'unit', 'k3s', 'host', 'network'],
+      check: (facts) => correctionsCanGo(facts),
+    }),
+    when: hasCorrections,
+  },
+
+  'corrections-removed': {
+    ...ofPolicies,
+    undoneIn: 'stages',
+    title: 'Delete the corrections that an earlier release has added',
+    why: 'A correction goes on allowing what you close in its policy. In a namespace where a connection depends on one, all stay.',
+    operation: bind(correctionsRemoved, () => undefined),
+    risk: 'a GitOps tool that has the exported policies.yaml creates them again',
+    when: hasCorrections,
   },
 } satisfies StepTable

@@ -4,19 +4,19 @@
  */
 
 import type { Finding } from '../../engine/model.ts'
-import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { firstFew } from '../../model/steps/finding.ts'
 import { servesBalancersBesideKubeProxy } from '../cilium/release-table.ts'
 import { linkWith } from '../host/cluster-device.ts'
 import { namespacedName } from '../pods/namespaced-name.ts'
-import { letRunCorrect, sameConnections } from './checks.ts'
-import { afterMove } from './corrections.ts'
+import { sameConnections } from './checks.ts'
+import { comparedWith } from './differences.ts'
 import { representatives } from './ends.ts'
-import { ciliumOn } from './enforcers.ts'
+import { type CiliumSettings, ciliumOn } from './enforcers.ts'
 import { apiServers, externalIpsOf } from './node-addresses.ts'
+import { whyDifferent } from './reasons.ts'
 import { type Call, callOf, callsBehind, portsOfNodes } from './translation.ts'
-import { atNode, type End, evaluatorOf } from './verdict.ts'
+import { atNode, atOwnNode, type End, evaluatorOf } from './verdict.ts'
 import { podFor, withoutPods } from './waiting.ts'
 
 /** A port that leads to pods. */
@@ -63,7 +63,8 @@ const atNodes = ({ kube }: Facts): Entrance[] =>
     return {
       name: `${name}:${called.port}`,
       // Where two nodes serve the port, a pod that may call it reaches the same pods today, at the other node.
-      translated: serving.length > 1 ? [] : serving.map((node) => callOf(atNode(node.name, node.internalIp), called)),
+      translated:
+        serving.length > 1 ? [] : serving.map((node) => callOf(atOwnNode(node.name, node.internalIp), called)),
       remote: kube.nodes.length > 1 ? serving.map(({ internalIp }) => callOf(atNode('', internalIp), called)) : [],
       behind,
     }
@@ -89,7 +90,7 @@ function howToKeepClosed(opened: readonly { port: string; isInUse: boolean }[]):
 }
 
 /** For a move. */
-export function translatedPortsSame(facts: Facts, { cilium }: Inventory): Finding[] {
+export function translatedPortsSame(facts: Facts, cilium: CiliumSettings): Finding[] {
   const today = evaluatorOf(facts.kube)
   // A CronJob between two runs has no pod.
   const coming = withoutPods(facts, facts.kube.policies).flatMap(({ namespace, spec }) =>
@@ -100,8 +101,7 @@ export function translatedPortsSame(facts: Facts, { cilium }: Inventory): Findin
   const ofNodes = atNodes(facts)
   const entrances = [...(servesBalancersBesideKubeProxy(cilium.version) ? [] : balancers(facts)), ...ofNodes]
   if (entrances.length === 0) return []
-  const { facts: then, comparison } = afterMove(facts, cilium)
-  const later = evaluatorOf(then.kube, ciliumOn(then, cilium))
+  const later = evaluatorOf(facts.kube, ciliumOn(facts, cilium))
   const byPolicy = () => new Map<string, { name: string; port: string; isInUse: boolean }[]>()
   const [opened, closed] = [byPolicy(), byPolicy()]
   for (const pod of callers) {
@@ -123,7 +123,8 @@ export function translatedPortsSame(facts: Facts, { cilium }: Inventory): Findin
     }
   }
   // Where the policy differs at other ports too, the comparison has the finding and the remedy.
-  for (const { policy, reason } of comparison.differences) if (reason === 'toNodes') closed.delete(policy)
+  for (const { policy, reason } of comparedWith(facts, cilium).differences)
+    if (reason === 'toNodes') closed.delete(policy)
   const named = (ports: readonly { name: string }[]) => firstFew([...new Set(ports.map(({ name }) => name))])
   return [
     ...[...opened].map(([policy, ports]) =>
@@ -136,8 +137,8 @@ export function translatedPortsSame(facts: Facts, { cilium }: Inventory): Findin
     ...[...closed].map(([policy, ports]) =>
       sameConnections.harms(
         [`policy-closes:${policy}`],
-        `${policy} allows these ports of other nodes by ipBlock, which matches no node under Cilium: ${named(ports)}`,
-        cilium.correctPolicies ? 'let the ranges cover all nodes, in each IP family of the cluster' : letRunCorrect,
+        `${policy} allows these ports of other nodes by ipBlock, which this Cilium does not match with nodes: ${named(ports)}`,
+        whyDifferent('toNodes').fix,
       ),
     ),
   ]

@@ -2,7 +2,8 @@ import type { Entity } from '../../access/kube/correction.ts'
 import type { KubePod } from '../../access/kube/facts.ts'
 import type { PolicyPeer, PolicySpec } from '../../access/kube/policy-spec.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { type Enforcer, kubeRouter } from './enforcers.ts'
+import { type Enforcer, inRange, kubeRouter } from './enforcers.ts'
+import type { Peer } from './identities.ts'
 import { isSelected, matches, namespaceLabels, podFinder, policyFinder } from './selectors.ts'
 
 export { matches }
@@ -15,14 +16,22 @@ type Kube = Pick<Facts['kube'], 'policies' | 'namespaces' | 'pods'>
 /**
  * One end of a connection. A node's own processes and its pods on the host network have no labels for a policy, only
  * addresses (docs/policies.md#pods-on-the-host-network). `addresses` has all that a node may send from: the route
- * decides which one it uses. A node without a name is not the node of the pod at the other end.
+ * decides which one it uses. A node without a name is not the node of the pod at the other end. With `isOwn`, it counts as
+ * that pod's node, where the pod may start next.
  */
 export type End =
   | { kind: 'pod'; pod: KubePod }
-  | { kind: 'node'; name: string; addresses: readonly string[] }
+  | { kind: 'node'; name: string; addresses: readonly string[]; isOwn?: true }
   | { kind: 'address'; address: string }
 
 export const atNode = (name: string, address: string): End => ({ kind: 'node', name, addresses: [address] })
+
+export const atOwnNode = (name: string, address: string): End => ({
+  kind: 'node',
+  name,
+  addresses: [address],
+  isOwn: true,
+})
 
 export interface Flow {
   from: End
@@ -47,6 +56,8 @@ export const policyVerdict = (kube: Kube, flow: Flow, enforcer: Enforcer = kubeR
 export interface Evaluator {
   enforcer: Enforcer
   verdict(flow: Flow): Verdict
+  /** Whether the policies of one end allow a connection. null: as in Verdict. */
+  allows(direction: Direction, flow: Flow): boolean | null
   /** The policies that select a pod in one direction. No policy selects a pod on the host network. */
   selecting(pod: KubePod, direction: Direction): readonly Policy[]
   selects(policy: Policy, pod: KubePod, direction: Direction): boolean
@@ -85,14 +96,16 @@ export function evaluatorOf(kube: Kube, enforcer: Enforcer = kubeRouter): Evalua
     (enforcer.bothWays &&
       peer.kind === 'pod' &&
       selects(policy, peer.pod, opposite[direction]) &&
-      aspects({ kind: 'pod', pod: own }).some((one) => byRule(policy, opposite[direction], one, flow)))
+      aspects({ kind: 'pod', pod: own }, direction, peer.pod).some((one) =>
+        byRule(policy, opposite[direction], one, flow),
+      ))
 
   function allows(direction: Direction, flow: Flow, only?: Policy): boolean | null {
     const [own, peer] = direction === 'Ingress' ? [flow.to, flow.from] : [flow.from, flow.to]
     if (own.kind !== 'pod' || (only === undefined && selecting(own.pod, direction).length === 0)) return true
     if (direction === 'Ingress' && peer.kind === 'node' && peer.name === own.pod.node) return true
     const by = only === undefined ? opening(own.pod, direction, flow.port) : [only]
-    const answers = aspects(peer).map(
+    const answers = aspects(peer, direction, own.pod).map(
       (seen) =>
         by.some((policy) => admitsSeen(policy, direction, own.pod, peer, seen, flow)) ||
         (only === undefined && admitsNode(direction, own.pod, seen, flow)),
@@ -101,6 +114,7 @@ export function evaluatorOf(kube: Kube, enforcer: Enforcer = kubeRouter): Evalua
   }
   return {
     enforcer,
+    allows,
     selecting,
     selects,
     opening,
@@ -138,7 +152,7 @@ const singlePorts = (ports: Ports): (number | null)[] =>
 
 const portsOfPolicy = ({ spec }: Policy) => [...spec.ingress, ...spec.egress].flatMap(({ ports }) => singlePorts(ports))
 
-/** Finds whether a correction of Cilium's own kind lets a pod talk to a node. */
+/** Finds whether an earlier release's correction of Cilium's own kind lets a pod talk to a node. */
 function correctionReader(enforcer: Enforcer) {
   const { forNodes, seesLabel } = enforcer
   const byNamespace = Map.groupBy(forNodes?.policies ?? [], ({ namespace }) => namespace)
@@ -160,7 +174,7 @@ function correctionReader(enforcer: Enforcer) {
   const known = { Ingress: new Map<KubePod, Finder>(), Egress: new Map<KubePod, Finder>() }
 
   return (direction: Direction, own: KubePod, peer: Aspect, flow: Flow): boolean => {
-    if (forNodes === undefined || peer.what !== 'node') return false
+    if (forNodes === undefined || peer.role === 'pod' || peer.role === 'other') return false
     const end = direction === 'Ingress' ? flow.from : flow.to
     // A node with a name may be the pod's own, now or when the pod starts next.
     const isRemote = end.kind === 'node' && end.name === ''
@@ -187,12 +201,13 @@ export function policiesOf(
   policies: readonly Policy[],
   pod: KubePod,
   direction: Direction,
-  { seesLabel }: Enforcer = kubeRouter,
+  { seesLabel, skipsCorrections }: Enforcer = kubeRouter,
 ): Policy[] {
   if (pod.hostNetwork) return []
   return policies.filter(
-    ({ namespace, spec }) =>
+    ({ namespace, spec, isCorrection }) =>
       namespace === pod.namespace &&
+      !(isCorrection && skipsCorrections) &&
       typesOf(spec).includes(direction) &&
       matches(spec.podSelector, pod.labels, seesLabel),
   )
@@ -204,13 +219,19 @@ export function typesOf({ policyTypes, egress }: PolicySpec): readonly string[] 
 }
 
 /** A peer as a rule sees it: one address, and a pod's labels. */
-type Aspect = { what: 'pod'; pod: KubePod; address: string | null } | { what: 'node' | 'other'; address: string }
+type Aspect = Peer | (Peer & { pod: KubePod })
 
-function aspects(end: End): Aspect[] {
-  if (end.kind === 'address') return [{ what: 'other', address: end.address }]
-  if (end.kind === 'pod' && !end.pod.hostNetwork) return [{ what: 'pod', pod: end.pod, address: end.pod.ip }]
+/** @param own the pod whose policies judge it */
+function aspects(end: End, direction: Direction, own: KubePod): Aspect[] {
+  if (end.kind === 'address') return [{ role: 'other', address: end.address }]
+  if (end.kind === 'pod' && !end.pod.hostNetwork) return [{ role: 'pod', pod: end.pod, address: end.pod.ip ?? '' }]
   const addresses = end.kind === 'node' ? end.addresses : end.pod.ip === null ? [] : [end.pod.ip]
-  return addresses.map((address) => ({ what: 'node', address }))
+  const node = end.kind === 'node' ? end.name : (end.pod.node ?? '')
+  const isOwn = node === own.node || (end.kind === 'node' && end.isOwn)
+  return addresses.map((address) => {
+    if (direction === 'Ingress') return { role: 'calling-node', address }
+    return isOwn ? { role: 'own-node', address, node } : { role: 'called-node', address }
+  })
 }
 
 export type Block = NonNullable<PolicyPeer['ipBlock']>
@@ -260,7 +281,7 @@ export const blocksIn = ({ peers }: Pick<Rule, 'peers'>): Block[] => peers.flatM
 
 /** Finds whether a rule of a policy lets a peer in. */
 function ruleReader(kube: Kube, enforcer: Enforcer) {
-  const { seesLabel, inRange } = enforcer
+  const { seesLabel } = enforcer
   const [labelsOf, receivers] = [namespaceLabels(kube.namespaces), receiversIn(kube, enforcer)]
   const read = (policy: Policy, direction: Direction) =>
     rulesOf(policy, direction).map((rule) => ({
@@ -276,11 +297,10 @@ function ruleReader(kube: Kube, enforcer: Enforcer) {
       const isPortOpen = ports.length === 0 || ports.some((one) => isPort(one, flow, enforcer))
       if (peers.length === 0) return isPortOpen
       const bySelector =
-        peer.what === 'pod' &&
+        'pod' in peer &&
         peers.some((one) => one.ipBlock === null && isSelected(one, policy.namespace, peer.pod, labelsOf, seesLabel))
       if (bySelector && (isPortOpen || opensAll)) return true
-      const { what, address } = peer
-      return isPortOpen && address !== null && areOpen(blocks, (cidr) => inRange(what, address, cidr), enforcer)
+      return isPortOpen && peer.address !== '' && areOpen(blocks, (cidr) => inRange(enforcer, peer, cidr), enforcer)
     })
 }
 

@@ -7,7 +7,6 @@ import { namespacedName } from '../pods/namespaced-name.ts'
 import { flowNameOf } from '../pods/workload.ts'
 import type { PolicyComparison, PolicyDifference, Reason } from './compare.ts'
 import { isAlive, peersOf } from './ends.ts'
-import { contestedIn } from './exceptions.ts'
 import { placedRules } from './ranges.ts'
 import { podFinder } from './selectors.ts'
 import { matches, ownPods, type Policy, typesOf } from './verdict.ts'
@@ -89,7 +88,7 @@ const namedPortsOf = (policy: Policy): NonNullable<KubePod['containerPorts']> =>
     )
 
 /** Stand-ins can't show these: they depend on a pod's ports, which are not known. */
-const uncertain: readonly Reason[] = ['unknownPortOpens', 'sctp', 'otherServers', 'several']
+const uncertain: readonly Reason[] = ['unknownPortOpens', 'sctp', 'several']
 
 /** What differs as soon as each of these policies selects pods, and its peers run. */
 export function onceSelecting(facts: Facts, waiting: readonly Policy[], compare: Compare): PolicyDifference[] {
@@ -112,35 +111,4 @@ export function onceSelecting(facts: Facts, waiting: readonly Policy[], compare:
   const policies = new Set(waiting.map(namespacedName))
   const { differences } = compare({ ...facts, kube: { ...facts.kube, pods: [...facts.kube.pods, ...standIns] } })
   return differences.filter(({ policy, reason }) => policies.has(policy) && !uncertain.includes(reason))
-}
-
-/**
- * What may differ in the namespaces of waiting policies that could need an edit, or a rule for the other direction. A pod of such
- * a policy may also have the labels of a peer. That is a guess, so it is a reason to correct, and not to block.
- */
-export function possibleDifferences(facts: Facts, compare: Compare): PolicyDifference[] {
-  const { kube } = facts
-  const candidates = kube.policies.filter((policy) => isTwoWay(policy) || contestedIn(policy).length > 0)
-  // A Job's pod comes and goes, and the step must find the corrections that the plan has.
-  const lasting = kube.pods.filter(({ owner }) => !owner?.startsWith('Job/'))
-  const waiting = withoutPods({ ...facts, kube: { ...kube, pods: lasting } }, candidates)
-  const sample = kube.pods.find(isAlive)
-  if (sample === undefined) return []
-  // Both habits show within one namespace.
-  return [...Map.groupBy(waiting, ({ namespace }) => namespace)].flatMap(([namespace, own]) => {
-    const standIns = own.flatMap((policy) => {
-      const labels = labelsFor(policy.spec.podSelector)
-      const all = [labels, labels, ...labelsOfPeers(facts, policy).map((peer) => ({ ...peer, ...labels }))]
-      const containerPorts = namedPortsOf(policy)
-      return all.map((one, at) => ({
-        ...standIn(sample, namespace, `(pod ${at} of ${policy.name})`, one),
-        containerPorts,
-      }))
-    })
-    const isThere = (one: { namespace: string }) => one.namespace === namespace
-    const [policies, pods] = [kube.policies.filter(isThere), [...kube.pods.filter(isThere), ...standIns]]
-    return compare({ ...facts, kube: { ...kube, policies, pods } }).differences.filter(({ reason }) =>
-      ['bothWays', 'narrowestDecides', 'several'].includes(reason),
-    )
-  })
 }

@@ -16,6 +16,7 @@ import { partValues, withPartsFitted } from './of-parts.ts'
 import { isEveryNodeTainted, valuesAfterMove } from './ordinary.ts'
 import { isOn, type Values } from './paths.ts'
 import { keepingPortmapLink, linkOf, withLastingLink } from './portmap-link.ts'
+import { choosesMatchMode, matchMode } from './range-matching.ts'
 import { serviceTopology, usesTopology } from './topology.ts'
 import { valueAt } from './value-checks.ts'
 import { mergeValues, servicesByCilium, withServingDevices } from './values.ts'
@@ -93,6 +94,7 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
     ...need(servesServices, 'nodePort.range', servicesByCilium(facts).nodePort?.range),
     ...need(servesServices && (packetUsers.length > 0 || keepsPackets), 'socketLB.hostNamespaceOnly', true, whyPackets),
     ...need('defaultLBServiceIPAM' in protecting, 'defaultLBServiceIPAM', 'none', whyProtecting),
+    ...need(!choosesMatchMode(cilium), matchMode),
     ...need(usesTopology(facts) && isOn(start, serviceTopology), serviceTopology),
     ...partValues(facts, own, start),
     ...renewingValues(own, start),

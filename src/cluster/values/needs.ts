@@ -62,6 +62,10 @@ export const needs = {
     why: 'a Service has trafficDistribution or topology hints',
     without: "Services no longer prefer pods in their client's zone",
   },
+  policyCIDRMatchMode: {
+    why: 'an ipBlock matches pods and nodes, as it did under kube-router',
+    without: 'policies with an ipBlock can cut off DNS and the API',
+  },
   defaultLBServiceIPAM: {
     why: "Cilium would drop packets to the nodes' addresses, which ServiceLB uses",
     without: 'pods no longer reach the nodes',

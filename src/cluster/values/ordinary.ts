@@ -12,6 +12,7 @@ import { withNeeded } from './needs.ts'
 import { noEnvoyCheck, relayDomain } from './of-parts.ts'
 import { differences, isOn, isUnder, taken, type Values, withValue } from './paths.ts'
 import { withLastingLink } from './portmap-link.ts'
+import { withMatchMode } from './range-matching.ts'
 import { valueAt } from './value-checks.ts'
 import { ciliumValues, mergeValues, usesPortmap } from './values.ts'
 import { writtenValues } from './written.ts'
@@ -59,7 +60,8 @@ const couldRouteInBpf = (values: Values): boolean =>
   (isOn(values, 'bpf.masquerade') || String(values.enableIPv4Masquerade) === 'false')
 
 /** The move's last values, without all that only the move needs. What the inventory says stays. */
-export function ordinaryValues({ inventory, facts }: PlanningContext): Values {
+export function ordinaryValues(context: PlanningContext): Values {
+  const [inventory, { facts }] = [withMatchMode(context), context]
   const { cilium } = inventory
   const moving = ciliumValues(inventory, facts, 'enforcing')
   const needless = [
@@ -108,8 +110,10 @@ const endsOrdinary = (context: PlanningContext): boolean =>
 
 /** What the last step of the move installs. */
 export function valuesAfterMove(context: PlanningContext): Values {
-  const { inventory, facts, begun } = context
-  const values = endsOrdinary(context) ? ordinaryValues(context) : ciliumValues(inventory, facts, 'enforcing')
+  const { facts, begun } = context
+  const values = endsOrdinary(context)
+    ? ordinaryValues(context)
+    : ciliumValues(withMatchMode(context), facts, 'enforcing')
   const planned = begun && plannedEnd(begun)
   // The stages of a run start from exactly the values of its plan, and earlier releases had others here.
   return planned

@@ -62,6 +62,7 @@ const filledByDefault: Values = {
   'operator.replicas': 2,
   defaultLBServiceIPAM: 'lbipam',
   forceDeviceDetection: false,
+  policyCIDRMatchMode: null,
   'hubble.peerService.clusterDomain': 'cluster.local',
 }
 

@@ -26,6 +26,7 @@ import { valuesLost } from './lost-values.ts'
 import { maskedClient } from './masked-client.ts'
 import { nodesCutOff } from './nodes-cut-off.ts'
 import { processSpecific } from './process-specific.ts'
+import { rangeUnmatched } from './range-unmatched.ts'
 import { refusedServices } from './refused-services.ts'
 import { rejectGap } from './reject-gap.ts'
 import { ruleConflict } from './rule-conflict.ts'
@@ -53,6 +54,7 @@ export const rules: readonly Rule[] = [
 
 /** The first that fits explains a connection. */
 const closeCauses: readonly Cause[] = [
+  rangeUnmatched,
   dnsForbidden,
   serviceWithoutPods,
   hostNetworkTarpit,

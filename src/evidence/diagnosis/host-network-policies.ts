@@ -59,7 +59,7 @@ export function fixesFor(facts: Facts, rule: HostNetworkRule): Advice[] {
     {
       text: `Fix 2: allow only the addresses of these nodes${addresses.length > 1 ? ", including those of flannel's tunnel" : ''}. ${undo(fromNodes.name)}`,
       warning:
-        'this fix stops working when a node is added or gets another address. Cilium does not match nodes by ipBlock, unless policyCIDRMatchMode is nodes',
+        'this fix stops working when a node is added or gets another address. Under Cilium, nodes send from other addresses, which migrate policies names',
       manifest: fromNodes.manifest,
     },
     {

@@ -10,7 +10,9 @@ import { isInTrial, isMigrated } from '../../cluster/cilium/standing.ts'
 import { roomLeft } from '../../cluster/host/disk-room.ts'
 import { virtualAddressKept } from '../../cluster/k3s/virtual-address.ts'
 import { podGettingReady, whilePodsChange } from '../../cluster/pods/starting.ts'
-import { correctionFindings } from '../../cluster/policies/outdated.ts'
+import { admissionGone } from '../../cluster/policies/earlier-releases/admission.ts'
+import { correctionsGone } from '../../cluster/policies/earlier-releases/left.ts'
+import { rangesMatched } from '../../cluster/policies/running.ts'
 import { tunnelPortOf, valuesKept } from '../../cluster/values/lost-values.ts'
 import { nodesSparedNow } from '../../cluster/values/node-addresses.ts'
 import { type Finding, isBlocking } from '../../engine/model.ts'
@@ -75,7 +77,9 @@ const besideTraffic = (inventory: Inventory, before: Facts, now: Facts): Finding
 export const verification = (inventory: Inventory, before: Facts, now: Facts): Finding[] => [
   ...checkTraffic(inventory, before, now, { waits: false }),
   ...besideTraffic(inventory, before, now),
-  ...correctionFindings(now, inventory.accept),
+  ...rangesMatched(inventory, before, now),
+  ...admissionGone(now.kube),
+  ...correctionsGone(now),
 ]
 
 /** A run must be able to end. It does not wait for what was wrong before it began, or for what can never be known. */

@@ -6,8 +6,9 @@ import { duration } from '../../base/duration.ts'
 import { exitCodes, FailedError, MigrateError } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
 import { standingOf } from '../../cluster/cilium/standing.ts'
-import { whyDifferent } from '../../cluster/policies/checks.ts'
-import { afterMove } from '../../cluster/policies/corrections.ts'
+import { comparedWith } from '../../cluster/policies/differences.ts'
+import { whyDifferent } from '../../cluster/policies/reasons.ts'
+import { withMatchMode } from '../../cluster/values/range-matching.ts'
 import { mergeValues, valuesText } from '../../cluster/values/values.ts'
 import { parseFacts } from '../../collect/schema.ts'
 import { readJournal } from '../../engine/journal.ts'
@@ -185,12 +186,14 @@ function otherVersions({ k3s, facts, inventory: { cilium } }: RehearsalOptions, 
 }
 
 /** Nothing for runbooks that leave the enforcer of policies as it is. */
-const policiesThatDiffer = (facts: Facts, { cilium }: Inventory): Rehearsal['policies'] =>
+const policiesThatDiffer = (facts: Facts, inventory: Inventory): Rehearsal['policies'] =>
   standingOf(facts).cilium === null
-    ? afterMove(facts, cilium).comparison.differences.map(({ reason, ...difference }) => ({
-        ...difference,
-        why: whyDifferent(reason).why,
-      }))
+    ? comparedWith(facts, withMatchMode({ facts, inventory }).cilium).differences.map(
+        ({ reason, hasDns: _, ...difference }) => ({
+          ...difference,
+          why: whyDifferent(reason).why,
+        }),
+      )
     : []
 
 type Attempt = <T>(name: string, work: () => Promise<T>) => Promise<T | undefined>
@@ -259,7 +262,7 @@ const lastLines = (text: string) => text.trim().split('\n').slice(-12).join('\n'
  */
 function writeInventory(lab: Lab, { cilium, k3s, accept }: Inventory): string[] {
   const own = parse(readFileSync(lab.inventoryFile, 'utf8'))
-  const { podCidr, tunnelPort, kubeProxyReplacement, hubble, auditPolicies, correctPolicies, allowClearText } = cilium
+  const { podCidr, tunnelPort, kubeProxyReplacement, hubble, auditPolicies, allowClearText } = cilium
   const server = lab.nodes[0]?.address ?? ''
   const [inline, wanted] = [valuesForCopy(cilium.values, server), valuesForCopy(cilium.wanted?.values ?? {}, server)]
   const values = mergeValues(inline.values, own.cilium.values ?? {})
@@ -269,7 +272,6 @@ function writeInventory(lab: Lab, { cilium, k3s, accept }: Inventory): string[] 
     kubeProxyReplacement,
     hubble,
     auditPolicies,
-    correctPolicies,
     allowClearText,
     values,
   }

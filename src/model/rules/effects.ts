@@ -7,7 +7,7 @@ export const effects = {
   'backs-up-datastore': "copies K3s' datastore",
   'suspends-cronjobs': 'suspends CronJobs and Flux until the run ends',
   'skips-jobs': 'also suspends the CronJobs that have a deadline',
-  'corrects-policies': 'corrects NetworkPolicies that Cilium would read differently',
+  'corrects-policies': 'corrects NetworkPolicies, in a run that an earlier release has begun',
   'installs-cilium': 'installs Cilium',
   'runs-beside-flannel': 'starts Cilium while flannel runs',
   'adopts-pods': 'gives running pods a Cilium endpoint',

@@ -75,7 +75,7 @@ export const headings = {
   },
   'policies-same': {
     title: 'Policies will mean what they mean today',
-    why: 'Cilium interprets ipBlock differently, and silently drops the connections that kube-router rejects.',
+    why: 'Cilium reads some policies differently, and silently drops the connections that kube-router rejects.',
   },
   'flows-kept': {
     title: "The cluster's own traffic would work on Cilium",

@@ -15,6 +15,7 @@ import { imagesPresent } from '../../cluster/pods/images-present.ts'
 import { whilePodsChange } from '../../cluster/pods/starting.ts'
 import { valuesAfterMove } from '../../cluster/values/ordinary.ts'
 import type { Values } from '../../cluster/values/paths.ts'
+import { withMatchMode } from '../../cluster/values/range-matching.ts'
 import { isHeldForWaves, restartingOneByOne } from '../../cluster/values/routing-values.ts'
 import { safeguardKeys } from '../../cluster/values/safeguards.ts'
 import {
@@ -60,13 +61,15 @@ function releaseWith({ cilium }: Inventory, values: Values) {
 }
 
 /** Cilium installed, or its values changed, for a stage of the move. */
-const ciliumAt = (inventory: Inventory, stage: CiliumStage, policies: PoliciesMeanwhile = 'open') =>
-  bind(ciliumInstalled, (facts: Facts) => releaseWith(inventory, ciliumValues(inventory, facts, stage, policies)))
+const ciliumAt = (context: PlanningContext, stage: CiliumStage, policies: PoliciesMeanwhile = 'open') =>
+  bind(ciliumInstalled, (facts: Facts) =>
+    releaseWith(context.inventory, ciliumValues(withMatchMode(context), facts, stage, policies)),
+  )
 
 /** With the values that the move ends on. The chart would restart two agents at a time. */
 const ciliumAtEnd = (context: PlanningContext) =>
   bind(ciliumInstalled, (facts: Facts) => {
-    const values = valuesAfterMove({ ...context, facts })
+    const values = valuesAfterMove({ ...context, inventory: withMatchMode(context), facts })
     const isPaced = values.updateStrategy !== undefined || context.inventory.nodes.length === 1
     const release = releaseWith(context.inventory, values)
     return isPaced ? release : { ...release, meanwhile: { values: restartingOneByOne(release.values) } }
@@ -129,13 +132,13 @@ export const installSteps = {
   'cilium-beside': withOptions(
     { nodeByNode, policies },
     { undoneIn: 'release', trace: hasRelease },
-    ({ inventory, nodeByNode, policies }) =>
+    ({ inventory, nodeByNode, policies, ...context }) =>
       guardedInstall({
         ...onCluster,
         title: `Install Cilium beside flannel on ${canaryText(inventory)}, while all pods stay on flannel`,
         why: 'If Cilium cannot start, you find out now, while everything still runs on flannel.',
         operation: ciliumAt(
-          inventory,
+          { ...context, inventory },
           inventory.cilium.move.kind === 'in-place' ? 'trial' : nodeByNode ? 'node-by-node' : 'beside',
           policies,
         ),
@@ -173,12 +176,12 @@ export const installSteps = {
   }),
 
   /** When flannel is gone already: pods on different nodes wait for Cilium. */
-  'cilium-carrying': ({ inventory }) =>
+  'cilium-carrying': ({ inventory, ...context }) =>
     guardedInstall({
       ...onCluster,
       title: `Install Cilium${hasCanary(inventory) ? ', first' : ''} on ${canaryText(inventory)}`,
       why: 'Nodes stay NotReady until they have a CNI.',
-      operation: ciliumAt(inventory, 'carrying'),
+      operation: ciliumAt({ ...context, inventory }, 'carrying'),
       ...installs(),
       afterwards: (facts) => rangeChange(facts, inventory),
       risk: 'no pod can start before Cilium runs; a Cilium agent that crashes could cut its node off the network',
@@ -192,12 +195,12 @@ export const installSteps = {
     }),
 
   /** When both networks ran side by side and every pod has moved. */
-  'cilium-everywhere': withOptions({ policies }, ({ inventory, policies }) =>
+  'cilium-everywhere': withOptions({ policies }, ({ inventory, policies, ...context }) =>
     guardedAgents({
       ...onCluster,
       title: 'Let Cilium write its CNI configuration where containerd looks without flannel',
       why: 'Without that configuration, nodes come back NotReady, and no pod can start.',
-      operation: ciliumAt(inventory, 'carrying', policies),
+      operation: ciliumAt({ ...context, inventory }, 'carrying', policies),
       ...changesValues(),
       risk: "Cilium's agents restart one after the other; pods stay connected meanwhile",
       ...agentsInTurn(inventory),
@@ -226,7 +229,7 @@ export const installSteps = {
       ...onCluster,
       title: 'Log what NetworkPolicies would drop, and drop nothing yet',
       why: 'Look at the log before the next step, which cuts these connections off. With hubble: true in the inventory, run for each Cilium pod: kubectl -n kube-system exec POD -c cilium-agent -- hubble observe --verdict AUDIT',
-      operation: ciliumAt(context.inventory, 'auditing'),
+      operation: ciliumAt(context, 'auditing'),
       ...changesValues(),
       risk: 'none for connections: nothing is dropped yet',
       ...agentsInTurn(context.inventory),

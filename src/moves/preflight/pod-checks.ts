@@ -3,11 +3,11 @@ import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { mostAtOnce, type Pod } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { decidersOf } from '../../cluster/policies/compare.ts'
-import { afterMove } from '../../cluster/policies/corrections.ts'
+import { withPlannedCorrections } from '../../cluster/policies/earlier-releases/correction.ts'
 import { isAlive } from '../../cluster/policies/ends.ts'
 import { ciliumOn } from '../../cluster/policies/enforcers.ts'
-import { withCorrectionsToCome } from '../../cluster/policies/move-checks.ts'
 import { atNode, evaluatorOf, type Flow, matches } from '../../cluster/policies/verdict.ts'
+import { withMatchMode } from '../../cluster/values/range-matching.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
@@ -128,15 +128,21 @@ export function podsStartAgain(facts: Facts, due?: readonly string[]): Finding[]
 const cacheLinkOf = (node?: NodeFacts) => node?.network.links.find(({ name }) => name === 'nodelocaldns')
 
 function policiesClosingCache(facts: Facts, { cilium }: Inventory): string[] {
-  const { facts: then } = afterMove(facts, cilium)
-  const judges = { today: evaluatorOf(facts.kube), later: evaluatorOf(then.kube, ciliumOn(then, cilium)) }
+  const judges = { today: evaluatorOf(facts.kube), later: evaluatorOf(facts.kube, ciliumOn(facts, cilium)) }
   // The cache may also hold the ClusterIP of the cluster's DNS, which Cilium translates.
   const clusterIps = facts.kube.services.flatMap(({ clusterIp, clusterIp6 }) => [clusterIp, clusterIp6])
   const queries = facts.kube.pods.filter(isAlive).flatMap((pod) =>
     (cacheLinkOf(facts.nodes[pod.node ?? ''])?.addresses ?? [])
       .map((one) => one.replace(/\/.*/, ''))
       .filter((address) => !clusterIps.includes(address) && !address.startsWith('fe80:'))
-      .map((address): Flow => ({ from: { kind: 'pod', pod }, to: atNode('', address), port: 53, protocol: 'UDP' })),
+      .map(
+        (address): Flow => ({
+          from: { kind: 'pod', pod },
+          to: atNode(pod.node ?? '', address),
+          port: 53,
+          protocol: 'UDP',
+        }),
+      ),
   )
   const lost = queries.filter((one) => judges.today.verdict(one).allowed && !judges.later.verdict(one).allowed)
   return [...new Set(lost.flatMap((one) => [...decidersOf(judges, one)].map(namespacedName)))]
@@ -191,11 +197,11 @@ export const dnsCacheReached: Rule = {
   ...asBeforeMove(['kube', 'unit', 'k3s', 'host', 'network'], (now, run, here) => {
     const caching = Object.values(now.nodes).filter(cacheLinkOf)
     if (caching.length === 0) return here.fine('no node has the interface of a NodeLocal DNSCache')
-    const closing = policiesClosingCache(now, withCorrectionsToCome(run))
+    const closing = policiesClosingCache(withPlannedCorrections(now, run), withMatchMode(run))
     if (closing.length > 0)
       return here.harms(
         namesOf('policy-closes', closing),
-        `the pods of ${firstFew(closing)} would lose NodeLocal DNSCache: under Cilium, no ipBlock matches the address of the cache`,
+        `the pods of ${firstFew(closing)} would lose NodeLocal DNSCache: Cilium takes the address of the cache for the node, which their ipBlocks do not match`,
         'add an egress rule to these policies that has port 53 for UDP and TCP, and no "to"',
       )
     return here.unsure(

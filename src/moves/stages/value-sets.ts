@@ -3,6 +3,7 @@ import { keepingLast } from '../../base/cached.ts'
 import { ciliumImages } from '../../cluster/values/images.ts'
 import { valuesAfterMove } from '../../cluster/values/ordinary.ts'
 import { busyboxOfLink } from '../../cluster/values/portmap-link.ts'
+import { withMatchMode } from '../../cluster/values/range-matching.ts'
 import { type CiliumStage, ciliumValues } from '../../cluster/values/values.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Rule } from '../../model/rules/rule.ts'
@@ -39,7 +40,7 @@ export function valueSets(context: PlanningContext): ValueSet[] {
   const { cilium } = inventory
   const ofMove = (isMoved(facts) ? [] : stagesOfMove(cilium)).map((stage) => ({
     id: 'move',
-    values: stage === 'enforcing' ? valuesAfterMove(context) : ciliumValues(inventory, facts, stage),
+    values: stage === 'enforcing' ? valuesAfterMove(context) : ciliumValues(withMatchMode(context), facts, stage),
   }))
   const later =
     cilium.wanted === undefined && !isMoved(facts)

@@ -6,8 +6,6 @@ import { helmChartObject } from '../../changes/release/installers.ts'
 import { admittedLabel } from '../../cluster/cilium/labels.ts'
 import { flannelRuns } from '../../cluster/flannel/flags.ts'
 import { itemsLeft, suspendingPatch, withoutDeadlines } from '../../cluster/pods/suspended.ts'
-import { correctionWrite, policiesCorrected } from '../../cluster/policies/corrected.ts'
-import { CLUSTER } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { factsWithoutSecrets } from '../../model/facts/secrets.ts'
@@ -64,13 +62,12 @@ function writesOf(facts: Facts, inventory: Inventory, joiner: KubeObject | null)
   // An agent and a server, for which a policy may differ.
   const onNodes = (content: object) =>
     isMove ? [...new Set([canary, lifeboat])].map((name) => patch(nodeKind, { name }, content)) : []
-  const corrected = isMove && cilium.correctPolicies ? policiesCorrected.diff(facts, CLUSTER, cilium) : null
   return {
     chart: cilium.install === 'helm' ? [] : [chartWrite(facts, cilium)],
     label: onNodes({ metadata: { labels: admittedLabel } }),
     decision: isInPlace ? decisionObjects('flannel').map(create) : [],
     cordon: onNodes({ spec: { unschedulable: true } }),
-    policy: corrected?.corrections.map(correctionWrite) ?? [],
+    policy: [], // only the facts of earlier releases have these
     suspend: itemsLeft(isMove && !isInPlace ? kube : withoutDeadlines(kube), true).map((one) =>
       patch(one, one, suspendingPatch('true')),
     ),

@@ -1,4 +1,4 @@
-import { whyDifferent } from '../../cluster/policies/checks.ts'
+import { whyDifferent } from '../../cluster/policies/reasons.ts'
 import type { PolicyDifference } from '../../cluster/policies/compare.ts'
 import { folded, html, htmlTable, type Markup } from './html.ts'
 import type { ReportData } from './report-data.ts'

@@ -9,7 +9,7 @@ import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { hasEnded } from '../../cluster/pods/readiness.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
 import { kubeRouterEnforces } from '../../cluster/policies/checks.ts'
-import { afterMove } from '../../cluster/policies/corrections.ts'
+import { correctionsIn, withCorrections } from '../../cluster/policies/earlier-releases/correction.ts'
 import type { Policy } from '../../cluster/policies/verdict.ts'
 import { isOn } from '../../cluster/values/paths.ts'
 import { writtenValues } from '../../cluster/values/written.ts'
@@ -35,11 +35,12 @@ const ownPolicies = ({ kube }: Facts): Policy[] =>
   kube.policies.filter(({ isCorrection, namespace }) => !isCorrection && namespace !== watchNamespace)
 
 /** The names of the policies that the owner has written or edited since the run was planned. */
-function policiesAdded({ facts, inventory }: Situation, now: Facts): string[] {
+function policiesAdded({ facts, made }: Situation, now: Facts): string[] {
   const changed = notAmong(ownPolicies(now), facts.kube.policies)
   if (changed.length === 0) return []
-  // The run may have edited some itself.
-  return notAmong(changed, afterMove(facts, inventory.cilium).facts.kube.policies).map(namespacedName)
+  // A run of an earlier release may have edited some itself.
+  const corrections = made.flatMap(({ change }) => correctionsIn(change))
+  return notAmong(changed, withCorrections(facts, corrections).kube.policies).map(namespacedName)
 }
 
 /** The blockers of a check that only the owner's newer policies cause. */

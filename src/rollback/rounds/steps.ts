@@ -3,6 +3,8 @@
 import { underGuardsLeft, undoUnderGuard } from '../../changes/guard/under-guard.ts'
 import { stopCilium } from '../../changes/release/uninstalled.ts'
 import { itemsLeft, setAllSuspended } from '../../cluster/pods/suspended.ts'
+import { correctionsLeft } from '../../cluster/policies/earlier-releases/left.ts'
+import { deleteCorrections } from '../../cluster/policies/earlier-releases/removed.ts'
 import { bind } from '../../engine/model.ts'
 import { runIdSchema } from '../../model/facts/names.ts'
 import { rollbackOnly, type StepTable } from '../../model/steps/declare.ts'
@@ -29,10 +31,11 @@ const nodesReady = onRollback({
 /** Its note is the id of a later run that held the locks. Only the plan of a take-over has one. */
 const stagesLeft = onRollback<string | null>({
   name: 'take-over.way-back',
-  how: "resume the CronJobs and Flux objects that have migrate's annotation, and stop the probes of a later run",
+  how: "resume the CronJobs and Flux objects that have migrate's annotation, stop the probes of a later run, and delete the corrections of an earlier release",
   async run(world, _target, laterRun) {
     const facts = await world.look(['kube'])
     await setAllSuspended(world.kube, itemsLeft(mustAnswer(facts.kube), false), false)
+    await deleteCorrections(world.kube, correctionsLeft(facts.kube))
     const { data: runId } = runIdSchema.safeParse(laterRun)
     if (runId !== undefined) await world.probe.stop(runId, facts)
   },

@@ -8,6 +8,7 @@ import { isMembers } from '../../base/files/yaml-value.ts'
 import { stageOf } from '../../cluster/cilium/health.ts'
 import { ordinaryValues } from '../../cluster/values/ordinary.ts'
 import { differences, taken } from '../../cluster/values/paths.ts'
+import { matchMode, withMatchMode } from '../../cluster/values/range-matching.ts'
 import { withoutPace } from '../../cluster/values/routing-values.ts'
 import { withoutSafeguards, withTrimmedCniConfig } from '../../cluster/values/safeguards.ts'
 import { ciliumValues, tunnelMtu } from '../../cluster/values/values.ts'
@@ -98,11 +99,13 @@ export function installedSettings(
     throw new InputError("Cilium's release does not have the values of a move in place. Nothing was changed", {
       next: "Restore the values that the move gave Cilium's release, or continue on the machine that has the run's folder",
     })
-  const plain = withInstalled(inventory, bare, source)
+  const plain = withMatchMode({ inventory: withInstalled(inventory, bare, source), facts: unmoved })
   const own = isOrdinary
     ? ordinaryValues({ inventory: plain, facts: unmoved })
     : ciliumValues(plain, unmoved, stage === 'trial' ? 'trial' : 'enforcing')
   const hasMoreDevices = hasNewNodes && [values.devices].flat().every((one) => [own.devices].flat().includes(one))
   const paths = differences(own, withTrimmedCniConfig(values)).filter((path) => path !== 'devices' || !hasMoreDevices)
-  return installedSchema.parse({ ...bare, values: taken({}, values, paths) })
+  // A move of an earlier release has no such mode, and must not get one that nobody has judged.
+  const without = paths.includes(matchMode) && { [matchMode]: [] }
+  return installedSchema.parse({ ...bare, values: { ...without, ...taken({}, values, paths) } })
 }

@@ -6,15 +6,16 @@ import { servesBalancersBesideKubeProxy, tellsHostPortFromBalancer } from '../..
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb, serviceOfPod } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
-import { addressesOf, linksOfHost } from '../../cluster/policies/bound-listeners.ts'
-import { kubeRouterEnforces, letRunCorrect, whyDifferent } from '../../cluster/policies/checks.ts'
+import { kubeRouterEnforces } from '../../cluster/policies/checks.ts'
 import { policiesAtEnds } from '../../cluster/policies/cilium-rules.ts'
-import { decidersOf, reasonFinder } from '../../cluster/policies/compare.ts'
+import { decidersOf, differingEnds, reasonFinder } from '../../cluster/policies/compare.ts'
 import { blocksOf, isAlive, rangesOf } from '../../cluster/policies/ends.ts'
 import { ciliumOn, type Enforcer } from '../../cluster/policies/enforcers.ts'
-import { apiServers, externalIpsOf, senderAddress } from '../../cluster/policies/node-addresses.ts'
+import { addressesOf, linksOfHost } from '../../cluster/policies/identities.ts'
+import { externalIpsOf, senderAddress } from '../../cluster/policies/node-addresses.ts'
 import { stranger } from '../../cluster/policies/outside-clients.ts'
-import { atNode, type End, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
+import { whyDifferent } from '../../cluster/policies/reasons.ts'
+import { atNode, atOwnNode, type End, evaluatorOf, type Flow, type Policy } from '../../cluster/policies/verdict.ts'
 import { servesServices } from '../../cluster/values/datapath.ts'
 import { isNative } from '../../cluster/values/ends.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
@@ -91,20 +92,19 @@ const useName = `let the client use a Service's name. ${recordAgain}`
 const portsOf = (end: End) => (end.kind === 'pod' ? (end.pod.containerPorts ?? []) : [])
 
 /** Every way in which Cilium judges a pod's call by other ends than kube-router did. */
-function translator(facts: Facts, cilium: Enforcer, { version, values }: Datapath, pods: Pods, isCorrected: boolean) {
+function translator(facts: Facts, cilium: Enforcer, { version, values }: Datapath, pods: Pods) {
   const { kube } = facts
   const connectionsOf = connectionFinder(kube, pods)
-  const [servers, running] = [apiServers(facts), Map.groupBy(kube.pods, flowNameOf)]
+  const running = Map.groupBy(kube.pods, flowNameOf)
   const nodes = kube.nodes.map(({ name, internalIp }) => atNode(name, internalIp))
   const ofNodes = new Set([
     ...kube.nodes.flatMap(({ internalIp, internalIp6 }) => [internalIp, internalIp6]),
     ...Object.values(facts.nodes).flatMap(externalIpsOf),
   ])
-  const further = kube.nodes.flatMap(({ name, internalIp }) => {
+  const further = kube.nodes.flatMap(({ name }) => {
     const node = facts.nodes[name]
-    const usual = [internalIp, ...servers.flatMap((one) => (one.name === name ? one.address : []))]
-    const addresses = node === undefined ? [] : linksOfHost(node, cilium).flatMap(addressesOf)
-    return addresses.map((address) => ({ name, address, addresses: [address, ...usual] }))
+    const addresses = node === undefined ? [] : linksOfHost(node, cilium.devicesOf).flatMap(addressesOf)
+    return addresses.map((address) => ({ name, address }))
   })
   const proxies = new Map(
     kube.pods.filter((pod) => isAlive(pod) && isOfServiceLb(pod)).map((pod) => [serviceOfPod(pod), pod]),
@@ -116,14 +116,14 @@ function translator(facts: Facts, cilium: Enforcer, { version, values }: Datapat
     const runsOn = (node: string) => running.get(recorded.client.name)?.some((pod) => pod.node === node) ?? true
     const own = further.find(({ name, address }) => address === recorded.host && runsOn(name))
     if (own === undefined) return []
-    const { name, address, addresses } = own
+    const { name, address } = own
     const cause = (refusing: string) => ({
-      why: `Cilium takes ${address} for the node ${name}, and ${refusing} allows only that address`,
-      fix: isCorrected ? "let the rule's ipBlocks also cover every InternalIP of every node" : letRunCorrect,
+      why: `Cilium takes ${address} for the node ${name}, which the ipBlocks of ${refusing} do not match`,
+      fix: `add an ipBlock for ${address} alone to the rule`,
     })
     return connectionsOf({ ...recorded, range: address }).map((connection) => ({
       connection,
-      seen: [{ ...connection, to: { kind: 'node', name, addresses } }],
+      seen: [{ ...connection, to: atOwnNode(name, address) }],
       cause,
     }))
   }
@@ -216,7 +216,7 @@ export function lossFinder(facts: Facts, settings: CiliumSettings, datapath: Dat
   const cilium = ciliumOn(facts, { version, values, move: settings.move })
   const [today, later] = [evaluatorOf(kube), evaluatorOf(kube, cilium)]
   const [connectionsOf, reasonOf] = [connectionFinder(kube, pods), reasonFinder(facts, cilium)]
-  const translate = translator(facts, cilium, datapath, pods, settings.correctPolicies)
+  const translate = translator(facts, cilium, datapath, pods)
   const isEnforced = Object.values(facts.nodes).some(kubeRouterEnforces)
   const keepingClients = new Set(kube.services.filter(({ localOnly }) => localOnly).map(namespacedName))
   const isRefused = (flow: Flow) => later.verdict(flow).allowed === false
@@ -251,10 +251,10 @@ export function lossFinder(facts: Facts, settings: CiliumSettings, datapath: Dat
         why: `the node masquerades the client, so that no ipBlock of ${policies} matches it under Cilium`,
         fix: local,
       }
-    const { why, fix } = whyDifferent(reasonOf(flow, false))
+    const { why, fix } = whyDifferent(reasonOf(flow, differingEnds({ today, later }, flow)[0] ?? 'Ingress'))
     return {
       why: `${named(decidersOf({ today, later }, flow))} allows the flow today, but ${why}`,
-      fix: settings.correctPolicies ? fix : letRunCorrect,
+      fix,
     }
   }
 

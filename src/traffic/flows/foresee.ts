@@ -4,7 +4,7 @@ import { hasExtendedProtocols } from '../../cluster/cilium/release-table.ts'
 import { isMigrated } from '../../cluster/cilium/standing.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
-import { afterMove } from '../../cluster/policies/corrections.ts'
+import { withPlannedCorrections } from '../../cluster/policies/earlier-releases/correction.ts'
 import { podsByWorkload } from '../../cluster/policies/waiting.ts'
 import { servesServices } from '../../cluster/values/datapath.ts'
 import { isOn, type Values } from '../../cluster/values/paths.ts'
@@ -126,7 +126,7 @@ export const mayHaveWorked = ({ answered, protocol, server }: RecordedFlow): boo
 /** @param stages in the order of the run */
 export function lossesOf(context: PlanningContext, stages: readonly StageValues[], recorded: Flows): Loss[] {
   const settings = context.inventory.cilium
-  const { facts } = afterMove(context.facts, settings)
+  const facts = withPlannedCorrections(context.facts, context)
   const pods = podsByWorkload(facts.kube, recorded, recorded.controllers)
   const idle = new Set(pods.keys()).difference(podsByWorkload(facts.kube, recorded))
   const end = stages.at(-1)?.values ?? {}

@@ -41,7 +41,7 @@ function ofPair(pair: Tried<'pair'>, before: Facts, now: Facts): Edit | null {
   if (pairAllowed(now, pair, cilium) === false)
     if (pairAllowed(before, pair, cilium) !== false || pairAllowed(now, pair, kubeRouter) === false)
       return { reason: 'forbidden' }
-  // The run may have corrected them.
+  // The owner may have edited them since.
   const differing = pairAllowed(now, pair, cilium) ? [] : policiesThatDiffer(before, pair, cilium)
   if (differing.length > 0)
     return { reason: 'read-differently', why: `Cilium reads ${firstFew(differing)} differently` }

@@ -41,7 +41,7 @@ function lossFinding(first: Judged, some: readonly Judged[]): Finding {
   if (reason === 'forbidden')
     return (first.sort === 'pair' ? pairsNewlyDenied : checkOf(first)).warns(`${why}. ${lost}`, allowThem)
   const same = about('policies-same', 'policies allow the same connections under Cilium')
-  return same.warns(`${why}, as the plan announced. ${lost}`, allowThem)
+  return same.warns(`${why}. ${lost}`, allowThem)
 }
 
 /** It fails, and no record shows that this client ever got an answer. @param lost the ids of the broken datagrams */

@@ -5,8 +5,10 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import { podsBehind } from '../../access/kube/services.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../cluster/pods/turns.ts'
+import { blocksOf } from '../../cluster/policies/ends.ts'
 import { ciliumOf, type Enforcer, kubeRouter } from '../../cluster/policies/enforcers.ts'
-import { type End, evaluatorOf, type Verdict } from '../../cluster/policies/verdict.ts'
+import { type End, evaluatorOf, type Flow, type Verdict } from '../../cluster/policies/verdict.ts'
+import { k3sEnforcesPolicies } from '../../cluster/values/range-matching.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { inFamilyOf, isDualStack } from '../../model/facts/ipv6.ts'
 import { commonVerdict } from './pair-policies.ts'
@@ -46,9 +48,12 @@ export interface Candidate extends ChosenPair {
   meant?: boolean
   /** Of a pod's host port: the same pod, by its own address. */
   direct?: Pair
+  /** Only an ipBlock for pods or nodes allows it. */
+  byRange?: true
 }
 
-export const withoutTraits = ({ traits: _, meant: __, direct: ___, ...one }: Candidate): ChosenPair => one
+export const withoutTraits = ({ traits: _, meant: __, direct: ___, byRange: ____, ...one }: Candidate): ChosenPair =>
+  one
 
 /** The ports of pods that can be destinations. It must be tried first whether anything answers there. */
 export function portsToAsk(facts: Facts): Pair[] {
@@ -92,6 +97,9 @@ type View = ReturnType<typeof viewOf>
 function viewOf(both: Facts, known: Known, family: Pick<Pair, 'ipv6'>) {
   const { answering, recorded = [], enforcer = enforcerOf(both) } = known
   const facts = inFamilyOf(both, family)
+  const judge = evaluatorOf(facts.kube, enforcer)
+  const withoutRanges = evaluatorOf(facts.kube, { ...enforcer, matches: () => false })
+  const hasRanges = facts.kube.policies.flatMap(blocksOf).length > 0
   const recordedAs = (end: 'from' | 'to') => recorded.map((one) => one[end])
   return {
     facts,
@@ -99,11 +107,20 @@ function viewOf(both: Facts, known: Known, family: Pick<Pair, 'ipv6'>) {
     servers: known.servers ?? representativePods(listenersOf(facts), facts, recordedAs('to')),
     answerAt: (pod: KubePod, port: number) =>
       answering?.get(destinationText({ to: namespacedName(pod), port, ...family })),
-    verdictOf: evaluatorOf(facts.kube, enforcer).verdict,
+    verdictOf(flow: Flow): Verdict & Pick<Candidate, 'byRange'> {
+      const verdict = judge.verdict(flow)
+      return hasRanges && verdict.allowed && !withoutRanges.verdict(flow).allowed
+        ? { ...verdict, byRange: true }
+        : verdict
+    },
   }
 }
 
-function candidate(one: Pair, rest: Omit<ChosenPair, keyof Pair>, traits: readonly string[]): Candidate {
+function candidate(
+  one: Pair,
+  rest: Omit<ChosenPair, keyof Pair> & Pick<Candidate, 'byRange'>,
+  traits: readonly string[],
+): Candidate {
   return { ...one, ...rest, traits: [`from ${one.from}`, `to ${one.to}`, ...traits] }
 }
 
@@ -169,9 +186,10 @@ function toServices({ facts, answerAt, sources, verdictOf }: View): Candidate[] 
     return sources.flatMap((from) => {
       // A pod's connection to itself proves nothing, and sets off a fault of Cilium 1.20.
       if (podsBehind([from], service).length > 0) return []
-      const verdict = commonVerdict(
-        backends.map((one) => verdictOf({ from: { kind: 'pod', pod: from }, to: one.end, port: one.port, protocol })),
+      const verdicts = backends.map((one) =>
+        verdictOf({ from: { kind: 'pod', pod: from }, to: one.end, port: one.port, protocol }),
       )
+      const verdict = { ...verdicts[0], ...commonVerdict(verdicts) }
       const to = sort === 'dns' ? `dns:${name}` : `service:${name}`
       return candidate(
         pair(namespacedName(from), to, port.port, kind),
@@ -249,13 +267,9 @@ const hostServers = (facts: Facts) =>
     .toSorted((a, b) => compareText(namespacedName(a), namespacedName(b)))
     .slice(0, mostHostPods)
 
-/** kube-router enforces policies as long as any node has it switched on. */
-export function enforcerOf(facts: Facts): Enforcer {
-  const isOn = Object.values(facts.nodes).some(
-    ({ k3s }) => k3s.flags['disable-network-policy']?.value.toLowerCase() !== 'true',
-  )
-  return facts.kube.cilium.daemonSet !== null && !isOn ? ciliumOf(facts) : kubeRouter
-}
+/** kube-router enforces policies as long as a server has it switched on. */
+export const enforcerOf = (facts: Facts): Enforcer =>
+  facts.kube.cilium.daemonSet !== null && !k3sEnforcesPolicies(facts) ? ciliumOf(facts) : kubeRouter
 
 /** The name of no node. Policies then see a node without pods. */
 const withoutPods = ''

@@ -29,11 +29,9 @@ export const serversToTry = (facts: Facts): Pair[] =>
  */
 export function chooseForEachPod(facts: Facts, answering: ReadonlySet<string>) {
   const found = candidates(facts, { externalTargets: [], servers: serversOf(facts), enforcer: ciliumOf(facts) })
-  // In this mode an ipBlock may match nodes (docs/policies.md#ipblock), so their verdict is not known.
-  const matchesNodes = facts.kube.cilium.config?.['policy-cidr-match-mode']?.includes('nodes')
   const toPods = found
     .filter((one) => answering.has(destinationText(one)) && one.allowed !== null)
-    .filter(({ sort, fromNode, toNode }) => sort !== 'node' || (fromNode !== toNode && !matchesNodes))
+    .filter(({ sort, fromNode, toNode }) => sort !== 'node' || fromNode !== toNode)
   const toDns = found.filter(({ sort, ipv6 }) => sort === 'dns' && !ipv6)
   const names = Object.keys(facts.nodes)
 

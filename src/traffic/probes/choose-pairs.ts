@@ -71,7 +71,8 @@ function withinQuotas(found: readonly Candidate[], share: number, first: readonl
   return chosen
 }
 
-const bySelection = (one: Candidate) => `${one.fromSelected} ${one.toSelected}`
+/** Releases of Cilium have differed in whether an ipBlock matches pods and nodes, so each sort has such a pair, and has it first. */
+const bySelection = (one: Candidate) => (one.byRange ? 'by range' : `${one.fromSelected} ${one.toSelected}`)
 
 /** The pairs of a run. It tries host ports with the paths into the cluster, which know what Cilium changes there. */
 export function choosePairs(

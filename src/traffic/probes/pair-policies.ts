@@ -44,7 +44,7 @@ export function isWitness(facts: Facts, pair: Path): boolean {
   })
 }
 
-const flowsToApi = (facts: Facts, pair: Path): Flow[] =>
+export const flowsToApi = (facts: Facts, pair: Path): Flow[] =>
   pair.to === toApi ? firstLeg(sourceOf(facts, pair.from), pair, facts) : []
 
 /** Whether this is a pair to the API that policies forbid, on both networks and to every server. */

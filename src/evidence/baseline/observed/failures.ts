@@ -2,9 +2,11 @@
 import { namespacedName } from '../../../cluster/pods/namespaced-name.ts'
 import { isOfServiceLb } from '../../../cluster/pods/turns.ts'
 import { flowNameOf } from '../../../cluster/pods/workload.ts'
+import { droppedRangeFinder } from '../../../cluster/policies/running.ts'
+import type { Flow } from '../../../cluster/policies/verdict.ts'
 import type { Facts } from '../../../model/facts/facts.ts'
 import type { AttemptClass } from '../../../traffic/probes/attempts.ts'
-import { flowsOf } from '../../../traffic/probes/pair-policies.ts'
+import { flowsOf, flowsToApi } from '../../../traffic/probes/pair-policies.ts'
 import { destinationOf, podOf, serviceCalled } from '../../../traffic/probes/pairs.ts'
 import type { Evidence, FreshPod, Series } from '../evidence.ts'
 import { behind, intentFinder } from './ends.ts'
@@ -47,11 +49,19 @@ function serverOf(facts: Facts, { to, port, kind }: Series) {
   return service ? behind(facts, service, own, port).named : { server: endName(facts, to), port }
 }
 
-function ofSeries(facts: Facts, series: Series, meantBy: ReturnType<typeof intentFinder>): Connection[] {
+function ofSeries(
+  facts: Facts,
+  series: Series,
+  meantBy: ReturnType<typeof intentFinder>,
+  rangesDropping: (flow: Flow) => string[],
+): Connection[] {
   const { allowed, attempts, sort, trace = null, late = 0, isLargeLost } = series
   const [meant] = allowed === false ? flowsOf(facts, series).flatMap((flow) => meantBy(flow) ?? []) : []
+  const flows = allowed === false ? [...flowsOf(facts, series), ...flowsToApi(facts, series)] : []
+  const droppedRanges = [...new Set(flows.flatMap(rangesDropping))]
+  const isMeant = meant !== undefined || droppedRanges.length > 0
   // Nobody needs these, and they may be closed on purpose.
-  if (allowed === false ? meant === undefined : allowed === null && sort === 'host-port') return []
+  if (allowed === false ? !isMeant : allowed === null && sort === 'host-port') return []
   // It passes connections on to a Service, whose pods may have policies of their own.
   if (facts.kube.pods.some((pod) => isOfServiceLb(pod) && namespacedName(pod) === series.to)) return []
   const failed: Connection['failed'] = { late }
@@ -73,7 +83,8 @@ function ofSeries(facts: Facts, series: Series, meantBy: ReturnType<typeof inten
       ...serverOf(facts, series),
       protocol: series.kind === 'dns' ? 'udp' : 'tcp',
       by: 'probes',
-      policies: meant ? 'mean-to-allow' : allowed ? 'allow' : 'unknown',
+      policies: isMeant ? 'mean-to-allow' : allowed ? 'allow' : 'unknown',
+      ...(droppedRanges.length > 0 && { droppedRanges }),
       tried,
       failed,
       trace,
@@ -109,10 +120,10 @@ function asRefused(one: Connection): Connection {
 
 /** The workloads' own connections, and then those of the probes. */
 export function connectionsOf({ observed, series, freshPods = [], facts }: Evidence): Connection[] {
-  const meantBy = intentFinder(facts)
+  const [meantBy, rangesDropping] = [intentFinder(facts), droppedRangeFinder(facts)]
   const probed = [
     ...freshPods.map((one) => ofFreshPod(facts, one)),
-    ...series.flatMap((one) => ofSeries(facts, one, meantBy)),
+    ...series.flatMap((one) => ofSeries(facts, one, meantBy, rangesDropping)),
   ]
   return [...(observed?.connections ?? []), ...joined(probed)].map(asRefused)
 }

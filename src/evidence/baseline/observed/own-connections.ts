@@ -1,6 +1,7 @@
 /** From what the nodes have heard to connections between workloads, judged by the policies. Pure. */
 import { namespacedName } from '../../../cluster/pods/namespaced-name.ts'
 import { workloadOf } from '../../../cluster/pods/workload.ts'
+import { droppedRangeFinder } from '../../../cluster/policies/running.ts'
 import type { Facts } from '../../../model/facts/facts.ts'
 import { behind, intentFinder, isPublic, nameOf, type Party, partyFinder, policyReader } from './ends.ts'
 import type { Heard, SeenOpening } from './listen.ts'
@@ -39,6 +40,7 @@ export function ownConnections(
   const parties = partyFinder(now, lives)
   const { first, lastSeen, traceOf } = tracer(heard, parties)
   const [policiesSay, meantBy] = [policyReader(facts, later), intentFinder(facts)]
+  const rangesDropping = droppedRangeFinder({ ...facts, kube: later })
 
   /** The pod that got it. If it reached none, what the Service leads to. */
   function serverOf(one: SeenOpening, last: SeenOpening) {
@@ -73,6 +75,9 @@ export function ownConnections(
     const said = policiesSay(client.end, server.backends, protocol)
     const [meant] = server.backends.flatMap(({ end, port }) => meantBy({ from: client.end, to: end, port }) ?? [])
     const isMeant = said === 'forbid' && meant !== undefined
+    const droppedRanges = (said === 'forbid' ? server.backends : []).flatMap(({ end, port }) =>
+      rangesDropping({ from: client.end, to: end, port, protocol: protocol === 'tcp' ? 'TCP' : 'UDP' }),
+    )
     // What the policies forbid would fail without a rollout too.
     const inRollout = hasFailed(one) && said !== 'forbid' && isOfRollout(one, client, server.lives, server.isKnown)
     const isFailure = outcome !== 'answered' && !inRollout
@@ -84,7 +89,8 @@ export function ownConnections(
       ...server.named,
       protocol,
       by: 'client',
-      policies: isMeant ? 'mean-to-allow' : said,
+      policies: isMeant || droppedRanges.length > 0 ? 'mean-to-allow' : said,
+      ...(droppedRanges.length > 0 && { droppedRanges: [...new Set(droppedRanges)] }),
       tried: inRollout ? 0 : count,
       failed: isFailure ? { [outcome]: count } : {},
       inRollout: inRollout ? count : 0,

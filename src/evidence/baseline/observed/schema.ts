@@ -46,8 +46,10 @@ export const connectionSchema = z.object({
   protocol: z.enum(['tcp', 'udp']),
   /** Who tried it: the client itself, our probes from the client's network, or our probes from its pods as they started. */
   by: z.enum(['client', 'probes', 'probes-of-new-pods']),
-  /** `mean-to-allow`: a policy names the client by its labels, but the client is on the host network. */
+  /** `mean-to-allow`: a policy names the client by its labels, but the client is on the host network. Or see `droppedRanges`. */
   policies: z.enum(['allow', 'forbid', 'mean-to-allow', 'unknown']),
+  /** The policies whose ipBlock allows it, although the Cilium that runs drops it. */
+  droppedRanges: z.array(z.string()).exactOptional(),
   tried: count,
   failed: z.partialRecord(z.enum(failureKinds), count),
   /** Failures while one of the two pods was being replaced. They are not among `tried`. */

@@ -1,9 +1,9 @@
 /** The corrections that a cluster has, as a file for Git. */
-import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
-import { correctionLabel } from '../../access/kube/correction.ts'
-import { tolerating } from '../../access/kube/errors.ts'
-import { yamlText } from '../../base/yaml-text.ts'
-import { ciliumNetworkPolicy, networkPolicy } from './manifests.ts'
+import type { KubeApi, KubeObject } from '../../../access/kube/api.ts'
+import { correctionLabel } from '../../../access/kube/correction.ts'
+import { tolerating } from '../../../access/kube/errors.ts'
+import { yamlText } from '../../../base/yaml-text.ts'
+import { ciliumNetworkPolicy, networkPolicy } from '../manifests.ts'
 
 /** Without what the API and other tools have added. Empty: there are none. */
 export async function exportedCorrections(kube: KubeApi): Promise<string> {
