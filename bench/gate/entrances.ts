@@ -19,21 +19,17 @@ const probePorts = { echo: 7730, bound: 7731, group: 7732 }
 const nodePorts = { here: 30_773, there: 30_774 }
 const sides = ['here', 'there'] as const
 
-/**
- * The most usual ipBlock: HTTPS to all of the internet, and not to the cluster's ranges. It names the nodes by IPv4 alone, which
- * the run can't correct in a dual-stack cluster.
- */
-const usualPolicy = ({ isDualStack }: Lab) =>
-  policy(space, 'to-the-internet', {
-    podSelector: {},
-    policyTypes: ['Egress'],
-    egress: [
-      {
-        to: [{ ipBlock: { cidr: '0.0.0.0/0', except: ['10.0.0.0/8', ...(isDualStack ? ['192.168.0.0/16'] : [])] } }],
-        ports: [tcpPort(443)],
-      },
-    ],
-  })
+/** The most usual ipBlock: HTTPS to all of the internet, and not to the cluster's ranges. */
+const usualPolicy = policy(space, 'to-the-internet', {
+  podSelector: {},
+  policyTypes: ['Egress'],
+  egress: [
+    {
+      to: [{ ipBlock: { cidr: '0.0.0.0/0', except: ['10.0.0.0/8', '192.168.0.0/16'] } }],
+      ports: [tcpPort(443)],
+    },
+  ],
+})
 
 export function addEntrances(lab: Lab): Promise<void> {
   const objects = sides.flatMap((name) => [
@@ -42,7 +38,7 @@ export function addEntrances(lab: Lab): Promise<void> {
       service({ namespace: space, name }, [{ port: 80, targetPort: probePorts.echo, nodePort: nodePorts[name] }]),
     ),
   ])
-  return applyAndWait(lab, [namespace(space), usualPolicy(lab), ...objects])
+  return applyAndWait(lab, [namespace(space), usualPolicy, ...objects])
 }
 
 export interface Entrances extends AsyncDisposable {

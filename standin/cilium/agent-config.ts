@@ -12,6 +12,7 @@ const keys = z.object({
   'ipv4-native-routing-cidr': z.string().default(''),
   'tunnel-port': number.default(8472),
   'enable-policy': z.enum(['default', 'always', 'never']).default('default'),
+  'policy-cidr-match-mode': z.string().default(''),
   /** What policies forbid is let through; a real agent logs it. */
   'policy-audit-mode': boolean.default(false),
   /** A path; without it the agent leaves the CNI's configuration alone, whatever `custom-cni-conf` says. */

@@ -53,7 +53,8 @@ export async function startDaemon(options: DaemonOptions): Promise<Daemon> {
   const settings = `${numbers.map(u32).join('')}${mac(host?.address ?? '')}0000`
   // A program that is attached by TCX comes before every filter.
   const filterPriority = config['enable-tcx'] ? 1 : config['bpf-filter-priority']
-  const node = { address, podCidr, router, hasTunnel, filterPriority, settings }
+  const matchMode = config['policy-cidr-match-mode']
+  const node = { address, podCidr, router, hasTunnel, filterPriority, settings, matchMode }
   const endpoints = new Endpoints(node, cluster, config['policy-audit-mode'] ? 'never' : config['enable-policy'])
   await endpoints.restore(state)
   await attach('cilium_host', 'egress', 'cil_from_host', filterPriority)

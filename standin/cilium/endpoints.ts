@@ -7,7 +7,7 @@ import { Queue } from '../node/tasks.ts'
 import { freeAddress } from './addresses.ts'
 import { type Identified, type Peer, peerOf, reserved } from './identity.ts'
 import { attach, type Entry, ip, mac, mapWriter, u32 } from './maps.ts'
-import { type Enforcement, policyEntries, rangeIdentities, type Verdict, verdict } from './policy.ts'
+import { type Addressed, type Enforcement, policyEntries, rangeIdentities, type Verdict, verdict } from './policy.ts'
 import { type Frontend, serviceEntries } from './services.ts'
 
 /** As `PUT /endpoint` takes it. The health endpoint has no container. */
@@ -50,6 +50,8 @@ export interface OwnNode {
   filterPriority: number
   /** The value of the map `runtime_config`. */
   settings: string
+  /** `policy-cidr-match-mode` */
+  matchMode: string
 }
 
 /** In memory, so that it outlasts the agent and not the boot. */
@@ -65,6 +67,19 @@ export const attachmentOf = (one: Requested): string | undefined =>
   one['container-id'] && `${one['container-id']}:${one['container-interface-name']}`
 export const identityOf = (one: Endpoint): number =>
   one.known?.identity ?? (attachmentOf(one) ? reserved.init : reserved.health)
+
+/** The identities that an ipBlock can match. All other nodes share one here. */
+const addressedIn = (own: OwnNode, nodes: readonly OtherNode[], pods: readonly Peer[]): Addressed[] => [
+  ...(own.matchMode.includes('pods') ? pods : []).map(({ identity, address }) => ({ identity, addresses: [address] })),
+  ...(own.matchMode.includes('nodes')
+    ? [
+        { identity: reserved.host, addresses: [own.address, own.router] },
+        ...nodes.flatMap(({ address, router = address }) =>
+          [address, router].map((one) => ({ identity: reserved.remoteNode, addresses: [one] })),
+        ),
+      ]
+    : []),
+]
 
 export class Endpoints {
   all: Endpoint[] = []
@@ -138,7 +153,8 @@ export class Endpoints {
       const view = this.cluster.view()
       const local = this.all.flatMap(({ known, addressing }) => (known ? [peerOf(known, addressing.ipv4)] : []))
       const pods = [...view.pods.filter(({ address }) => !local.some((one) => one.address === address)), ...local]
-      const verdicts = new Map(this.all.map((one) => [one.id, this.verdictOf(one, view.policies, pods)]))
+      const addressed = addressedIn(this.node, view.nodes, pods)
+      const verdicts = new Map(this.all.map((one) => [one.id, this.verdictOf(one, view.policies, pods, addressed)]))
       const numberOf = (name: string) => (this.numbers[name] ??= Object.keys(this.numbers).length + 1)
       const entries: Entry[] = [
         ['runtime_config', u32(0), this.node.settings],
@@ -157,9 +173,14 @@ export class Endpoints {
     })
   }
 
-  private verdictOf(endpoint: Endpoint, policies: readonly ApiObject[], pods: readonly Peer[]): Verdict {
+  private verdictOf(
+    endpoint: Endpoint,
+    policies: readonly ApiObject[],
+    pods: readonly Peer[],
+    addressed: readonly Addressed[],
+  ): Verdict {
     const { known, addressing } = endpoint
-    if (known) return verdict(peerOf(known, addressing.ipv4), policies, pods, this.enforcement)
+    if (known) return verdict(peerOf(known, addressing.ipv4), policies, pods, this.enforcement, addressed)
     const isOpen = this.enforcement === 'never' || identityOf(endpoint) === reserved.health
     return isOpen ? { ingress: null, egress: null } : { ingress: [], egress: [] }
   }

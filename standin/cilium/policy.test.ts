@@ -45,6 +45,17 @@ test('an ipBlock allows the named ranges within it, but no pod and no exception'
   expect(lines(of(spec).ingress)).toEqual(['2 ANY 0/0', `${ranges.get('10.8.0.0/16')} ANY 0/0`])
 })
 
+test('with policy-cidr-match-mode, it allows an identity that has an address in it, and none in an exception', () => {
+  const addressed = [
+    { identity: 301, addresses: ['10.42.0.7'] },
+    { identity: 1, addresses: ['192.168.77.11', '10.42.0.1'] },
+  ]
+  const allowed = (ipBlock: object) =>
+    lines(verdict(pods[0], policies({ egress: [{ to: [{ ipBlock }] }] }), pods, 'default', addressed).egress)
+  expect(allowed({ cidr: '10.42.0.0/16' })).toEqual(expect.arrayContaining(['301 ANY 0/0', '1 ANY 0/0']))
+  expect(allowed({ cidr: '0.0.0.0/0', except: ['10.42.0.0/16'] })).toEqual(['2 ANY 0/0'])
+})
+
 test('ports are numbers, ranges, names and bare protocols', () => {
   const ports = [{ port: 'web' }, { port: 80, endPort: 88, protocol: 'UDP' }, { protocol: 'SCTP' }]
   expect(ingress({ ports })).toEqual(['0 TCP 8080/16', '0 UDP 80/13', '0 UDP 88/16', '0 SCTP 0/0'])

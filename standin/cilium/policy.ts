@@ -106,15 +106,30 @@ function portsOf({ ports = [] }: Rule, receivers: readonly Peer[]): Omit<Allowan
   })
 }
 
-/** What the policies of the cluster allow one pod. An ipBlock never matches a pod or a node: they have their own identities. */
-export function verdict(own: Peer, policies: readonly ApiObject[], pods: readonly Peer[], mode: Enforcement): Verdict {
-  const ranges = [...rangeIdentities(policies)]
+export interface Addressed {
+  identity: number
+  addresses: string[]
+}
+
+/** What the policies of the cluster allow one pod. @param addressed the pods and nodes that an ipBlock can match */
+export function verdict(
+  own: Peer,
+  policies: readonly ApiObject[],
+  pods: readonly Peer[],
+  mode: Enforcement,
+  addressed: readonly Addressed[] = [],
+): Verdict {
+  const ranges = [
+    ...[...rangeIdentities(policies)].map(([cidr, identity]) => ({ identity, cidrs: [cidr] })),
+    ...addressed.map(({ identity, addresses }) => ({ identity, cidrs: addresses.map((one) => `${one}/32`) })),
+  ]
   const identities = ({ entity, ipBlock, namespaceSelector, podSelector = {} }: Selecting): number[] => {
     if (entity !== undefined) return entities[entity] ?? []
     if (ipBlock !== undefined)
-      return ranges
-        .filter(([cidr]) => isWithin(cidr, ipBlock.cidr) && !ipBlock.except?.some((other) => isWithin(cidr, other)))
-        .map(([, identity]) => identity)
+      return ranges.flatMap(({ identity, cidrs }) => {
+        const has = (outer: string) => cidrs.some((cidr) => isWithin(cidr, outer))
+        return has(ipBlock.cidr) && !ipBlock.except?.some(has) ? identity : []
+      })
     const isInNamespace = (pod: Peer) =>
       namespaceSelector ? matchesSelector(namespaceSelector, pod.namespaceLabels) : pod.namespace === own.namespace
     return pods

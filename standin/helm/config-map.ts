@@ -91,7 +91,7 @@ export function ciliumConfigData(values: ChartValues): Record<string, string> {
     'node-port-bind-protection': 'true',
     'nodes-gc-interval': '5m0s',
     'operator-api-serve-addr': '127.0.0.1:9234',
-    'policy-cidr-match-mode': '',
+    'policy-cidr-match-mode': joined(values.policyCIDRMatchMode ?? ''),
     'preallocate-bpf-maps': 'false',
     procfs: '/host/proc',
     'remove-cilium-node-taints': `${operator.removeNodeTaints}`,

@@ -57,6 +57,7 @@ export const chartValues = z.looseObject({
   ipv4NativeRoutingCIDR: text(),
   kubeProxyReplacement: z.union([z.boolean(), z.string()]).optional(),
   devices: list.optional(),
+  policyCIDRMatchMode: list.nullish(),
   policyEnforcementMode: z.enum(['default', 'always', 'never']).default('default'),
   policyAuditMode: flag(false),
   enableIPv4Masquerade: flag(true),

@@ -77,8 +77,8 @@ beforeAll(async () => {
   await onNode(lab, 'a1', `ip route replace 10.8.0.0/24 via ${pods.get('vpn').address} dev cni0 onlink`)
   operator = await operatorOf(lab)
   // Cilium up to 1.19.4 needs this beside a policy with an ipBlock (CVE-2026-56743).
-  const values = { clustermesh: { policyDefaultLocalCluster: false } }
-  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', values, correctPolicies: false })
+  const values = { clustermesh: { policyDefaultLocalCluster: false }, policyCIDRMatchMode: [] }
+  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', values })
 })
 afterAll(async () => {
   servers.abort()
@@ -125,7 +125,7 @@ test('the plan names all six, also from what the nodes record after the baseline
   console.log(await operator.ends(exitCodes.blocked, ['plan']))
 })
 
-/** With the policies that the run would correct by default. */
+/** With the policies whose ipBlocks this Cilium does not match. */
 async function accept(flows: string[]): Promise<void> {
   const { findings } = JSON.parse((await operator.migrate(['preflight', '--json'])).stdout)
   const policies = findings.flatMap(({ id, accept = [] }) => (id === 'policies-same' ? accept : []))

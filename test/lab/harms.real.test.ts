@@ -89,7 +89,7 @@ function objects() {
     out('to-nodes', 10_250, '192.168.77.0/24'),
     out('to-pods', 7000, '10.42.0.0/16'),
     into('for-pods', '10.42.0.0/16'),
-    into('for-nodes', '10.42.0.0/32', '10.42.1.0/32'),
+    into('for-nodes', '10.42.0.0/31', '10.42.1.0/31'),
     ...Object.entries(pods).map(([pod, node]) =>
       deployment({ namespace: 'ranges', name: pod }, listening(pod), { nodes: [node] }),
     ),
@@ -181,13 +181,14 @@ describe('a healthy practice cluster', () => {
       ].toSorted(),
     )
 
+    // Its range has the pods' gateway, so it opens the pod's own node, where nothing listens at that port.
+    editInventory(lab, (inventory) => inventory.set('accept', ['policy-opens:ranges/to-pods']))
     const { code, stdout, stderr } = await migrate(lab, ['run', '--yes'])
     const said = stdout + stderr
     console.log(`${before.length} connections were allowed\n${said}`)
 
     expect(code).toBe(0)
-    for (const step of ['policies-corrected', 'policies-allow-nodes', 'start-held', 'start-released'])
-      expect(said).toContain(step)
+    for (const step of ['start-held', 'start-released']) expect(said).toContain(step)
     expect(await onServer('ip -o link')).not.toContain('flannel.1')
     expect(await corefile()).toBe(Corefile)
     expect(await onServer(`find ${data}/manifests -name '*.skip'`)).toBe('')

@@ -135,7 +135,7 @@ test('kube-router: every connection is as foretold', async () => {
 })
 
 test('Cilium: every connection is as foretold', async () => {
-  editInventory(lab, (inventory) => inventory.setIn(['cilium', 'correctPolicies'], false))
+  editInventory(lab, (inventory) => inventory.setIn(['cilium', 'values', 'policyCIDRMatchMode'], []))
   // Without a baseline, only the connections of the last two minutes are known.
   await settledState(lab)
   // No pod has asked for a name, so the plan only warns of this one. The run's last check tries it.
@@ -164,12 +164,14 @@ const reachedByPolicy = async () =>
     (line) => !/ > (nodeport|hostport):/.test(line) && !/^(\S+\/[a-z]+)-\S+ > service:\1:/.test(line),
   )
 
-test('with corrected policies, the same connections work before and after', async () => {
-  editInventory(lab, (inventory) => inventory.deleteIn(['cilium', 'correctPolicies']))
-  // No correction is possible for a label that Cilium ignores.
+test('with the edits of migrate policies, the same connections work before and after', async () => {
+  editInventory(lab, (inventory) => inventory.deleteIn(['cilium', 'values', 'policyCIDRMatchMode']))
+  // No edit is possible for a label that Cilium ignores.
   await kubectl('delete networkpolicy ignored-label')
   const before = await reachedByPolicy()
-  // Ping and SCTP have no correction.
+  for (const { manifest } of JSON.parse(await mustMigrate(lab, 'policies', '--json')).corrections)
+    await kubectl(`apply -f - <<'END'\n${manifest}END`)
+  // No edit keeps ping and SCTP.
   expect((await acceptLosses()).filter((name) => !/\/(icmp|sctp)$/.test(name))).toEqual([])
   await mustMigrate(lab, 'run', '--yes')
   expect(await reachedByPolicy()).toEqual(before)

@@ -77,8 +77,8 @@ beforeAll(async () => {
   await addLostFlow()
   operator = await operatorOf(lab)
   writeFileSync(join(operator.home, 'values.yaml'), 'envoy: { enabled: false }\nhubble: { enabled: true }\n')
-  const values = { clustermesh: { policyDefaultLocalCluster: false } }
-  await operator.init({ podCidr: 'keep', values, valuesFile: 'values.yaml', correctPolicies: false })
+  const values = { clustermesh: { policyDefaultLocalCluster: false }, policyCIDRMatchMode: [] }
+  await operator.init({ podCidr: 'keep', values, valuesFile: 'values.yaml' })
   editInventory(operator, (inventory) => inventory.set('accept', ['policy-closes:shop/vault']))
   accept([lost])
 })

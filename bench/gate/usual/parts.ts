@@ -71,9 +71,12 @@ export async function usualParts(lab: Lab, operator: Operator): Promise<PlannedP
 
   const found = async (words: string): Promise<string[]> =>
     (await kubectl(lab, `get ${words} -o name`)).split('\n').filter(Boolean)
-  async function stillCorrected(): Promise<Judged> {
-    const corrections = await found(`-n ${shop} ciliumnetworkpolicies -l cni-migrate.io/correction`)
-    return { problems: corrections.length > 0 ? [] : ["the correction of the shop's policy is gone"] }
+  async function stillMatching(): Promise<Judged> {
+    const mode = await kubectl(
+      lab,
+      "-n kube-system get configmap cilium-config -o 'jsonpath={.data.policy-cidr-match-mode}'",
+    )
+    return { problems: mode.includes('nodes') ? [] : ['Cilium has lost policyCIDRMatchMode'] }
   }
   async function asAtTheEnd(): Promise<Judged> {
     await kubectl(lab, '-n kube-system rollout status deployment hubble-relay --timeout=10s')
@@ -98,7 +101,7 @@ export async function usualParts(lab: Lab, operator: Operator): Promise<PlannedP
     const work = () => (isLast ? operator.must('resume', '--yes') : resumeUntil({ operator }, last))
     const announced = { words: announcedIn(own), addressGapMs: addressGapMs(own) }
     const agents: Check = () => agentsSay({ lab }, [/Network: Tunnel.*Host: BPF/, /Hubble:\s+Ok/])
-    const atEnd = [agents, asAtTheEnd, chores, notUndone, stillCorrected, verified]
+    const atEnd = [agents, asAtTheEnd, chores, notUndone, stillMatching, verified]
     return {
       id: `stage-${stages[0]}`,
       title: stages.join(', '),

@@ -106,7 +106,7 @@ function policies(): Manifest[] {
       policyTypes: ['Ingress'],
       ingress: [{ from: [from], ports: [tcpPort(port)] }],
     })
-  // The move adds a correction for this rule, which Argo CD must not prune.
+  // It needs policyCIDRMatchMode, which every tool that takes the release over must keep.
   const toApi = { to: [{ ipBlock: { cidr: '192.168.77.0/24' } }], ports: [tcpPort(6443)] }
   const toDb = { to: [{ podSelector: app('db') }], ports: [tcpPort(5432)] }
   return [
