@@ -104,7 +104,7 @@ export function effectiveFlags(sources: FlagSources): Flags {
   }
   const others = [...given].flatMap(([name, values]) => {
     const last = values.at(-1)
-    const isSet = last !== undefined && (takesValue(name) || truth(last.value) === 'true')
+    const isSet = last !== undefined && (takesValue(name) ? last.value !== '' : truth(last.value) === 'true')
     return isSet && ['unsupported', 'unknown'].includes(useOf(name)) ? [{ name, from: last.from }] : []
   })
   const byVariable = Object.entries(unsupported).flatMap(([name, { env }]) => {

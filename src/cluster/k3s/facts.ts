@@ -10,7 +10,7 @@ import type { Sections } from '../../model/facts/sections.ts'
 import { defaultBinDir, defaultConfDir } from '../host/cni-files.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
 import { effectiveFlags, expandVariables, type FlagSources, type Flags } from './effective-flags.ts'
-import { shownConfig, shownFile } from './shown-files.ts'
+import { configForFlags, shownFile } from './shown-files.ts'
 import { shownWords } from './shown-flags.ts'
 import { execWords, parseUnit, property, type UnitFacts } from './unit.ts'
 
@@ -98,6 +98,9 @@ function newerFilesIn(sections: Sections, { settings, passedOn }: Pick<Flags, 's
   })
 }
 
+/** Whether one of K3s' files has the flag or the variable for an external datastore. */
+export const namesDatastore = (text: string): boolean => /^[^#\n]*datastore[-_]endpoint/im.test(text)
+
 /** Three fields for each file: its path, `mode uid gid sha256`, and its text as base64. */
 function textFiles(sections: Sections): Record<string, TextFile> {
   const fields = sections.fields('k3s.files')
@@ -149,13 +152,16 @@ function cniDirs(sections: Sections): K3sFacts['cni'] {
 const execStartFile = (unit: UnitFacts, dropIns: readonly string[], files: Record<string, TextFile>): string =>
   dropIns.findLast((path) => /^ExecStart=./m.test(files[path]?.text ?? '')) ?? unit.fragmentPath
 
-/** An empty variable stays empty, because K3s takes it for none. */
+/** An empty value stays empty, because K3s takes it for none. */
 function shownSources({ role, args, files, env }: FlagSources): FlagSources {
   const words = shownWords(args.map(({ text }) => text))
   return {
     role,
-    args: args.map(({ from }, at) => ({ text: words[at] ?? '', from })),
-    files: files.map(({ path, text }) => ({ path, text: shownConfig(text) ?? text })),
+    args: args.map(({ text, from }, at) => ({
+      text: /^(--?[a-z0-9-]+=)?$/.test(text) ? text : (words[at] ?? ''),
+      from,
+    })),
+    files: files.map(({ path, text }) => ({ path, text: configForFlags(text) })),
     env: env.map((one) => ({ ...one, value: one.value && shownVariable(one.name, one.value) })),
   }
 }

@@ -9,6 +9,7 @@ import { type About, firstFew, namesOf, onEachNode } from '../../model/steps/fin
 import { datastoreOf } from '../datastore/kind.ts'
 import { clusterDevice } from '../host/cluster-device.ts'
 import type { Flags } from './effective-flags.ts'
+import { namesDatastore } from './facts.ts'
 import { applied, atStart, type Started, serverOnly, startedWith } from './flag-checks.ts'
 import { argumentIn, isOwnDropIn } from './flag-edits.ts'
 import { isConfig } from './flags.ts'
@@ -178,8 +179,8 @@ const filesChanged = ({ k3s: { newerFiles = [] } }: NodeFacts): Pending[] =>
 function datastoreChanges({ k3s, etcd }: NodeFacts, started: Started): Pending[] {
   const [next, running] = [k3s.flags['datastore-endpoint'], started.flags['datastore-endpoint']]
   if ((next === undefined) === (running === undefined) || mayBeVariable(k3s, started, 'datastore-endpoint')) return []
-  // K3s masks an empty variable too. With a datastore of its own, it was empty at the start as it is now.
-  const isEmpty = !next && Object.values(k3s.files).some(({ text }) => /^[^#\n]*K3S_DATASTORE_ENDPOINT=/m.test(text))
+  // K3s masks an empty value too. With a datastore of its own, it was empty at the start as it is now.
+  const isEmpty = !next && Object.values(k3s.files).some(({ text }) => namesDatastore(text))
   if (isEmpty && (etcd?.initialized || etcd?.sqliteSizeBytes)) return []
   const detail = `datastore-endpoint has ${next ? 'come into' : 'left'} K3s' files since K3s started. After a restart, K3s would use another datastore`
   return [{ name: 'flag-applied:datastore-endpoint', detail }]

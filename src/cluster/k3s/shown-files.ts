@@ -3,7 +3,7 @@
  * else stays byte for byte, so that an edit of a flag gives the same diff as in the file. A text that has marks already, also
  * those of an earlier release, comes out as its file would.
  */
-import { isMap, isNode, isScalar, type Pair, parseDocument, type Scalar, visit } from 'yaml'
+import { isMap, isNode, isScalar, isSeq, type Pair, parseDocument, type Scalar, visit } from 'yaml'
 import { memoized } from '../../base/yaml-text.ts'
 import { hidden, shownVariable } from '../../model/facts/secrets.ts'
 import { isOwnLine } from './flag-edits.ts'
@@ -30,12 +30,16 @@ function shownScalar(text: string, { range, value, type }: Scalar, show: (value:
   ]
 }
 
-function piecesOf(text: string, { key, value }: Pair, isFlow: boolean): Piece[] {
+const isEmpty = (value: unknown): boolean =>
+  isSeq(value) ? value.items.every(isEmpty) : isScalar(value) && (value.value ?? '') === ''
+
+function piecesOf(text: string, { key, value }: Pair, isFlow: boolean, keepsEmpty: boolean): Piece[] {
   if (!isScalar(key) || !isNode(value)) return []
   const [name, [keyStart = 0, keyEnd = 0]] = [String(key.value).replace(/\+$/, ''), key.range ?? []]
   const [start = 0, end = 0] = value.range ?? []
   const ofKey: Piece = [keyStart, keyEnd, text.slice(keyStart, keyEnd)]
   if (isHiddenFlag(name)) {
+    if (keepsEmpty && isEmpty(value)) return [ofKey]
     if (isFlow) return [ofKey, [start, end, ` "${hidden}"`.slice(start === end ? 0 : 1)]]
     const last = text.slice(0, end).trimEnd().length
     const lineEnd = last + text.slice(last).search(/\r?\n|$/)
@@ -49,19 +53,26 @@ function piecesOf(text: string, { key, value }: Pair, isFlow: boolean): Piece[] 
 }
 
 /** undefined: K3s can't read it either. */
-export const shownConfig = memoized((text): string | undefined => {
+function configWithMarks(text: string, keepsEmpty: boolean): string | undefined {
   const document = parseDocument(text, { uniqueKeys: false, version: '1.1' })
   const { contents, errors } = document
   if (errors.length > 0) return undefined
   if (!isMap(contents))
     return contents === null || (isScalar(contents) && contents.value === null) ? withoutComments(text) : undefined
   let [shown, at] = ['', 0]
-  for (const [start, end, piece] of contents.items.flatMap((pair) => piecesOf(text, pair, contents.flow === true))) {
+  const pieces = contents.items.flatMap((pair) => piecesOf(text, pair, contents.flow === true, keepsEmpty))
+  for (const [start, end, piece] of pieces) {
     shown += withoutComments(text.slice(at, start)) + piece
     at = end
   }
   return shown + withoutComments(text.slice(at))
-})
+}
+
+/** An empty value has a mark too, because stored runs know a file by the digest of this text. */
+const shownConfig = memoized((text) => configWithMarks(text, false))
+
+/** The text from which flags are read. An empty value stays empty, because K3s takes it for none. */
+export const configForFlags = memoized((text) => configWithMarks(text, true) ?? text)
 
 const unquoted = (word: string): string => word.replace(/"((?:[^"\\]|\\.)*)"|'([^']*)'/gs, '$1$2')
 

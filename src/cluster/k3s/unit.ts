@@ -6,6 +6,7 @@ import { withNode } from '../../model/facts/facts.ts'
 import type { Family } from '../../model/facts/family.ts'
 import { k3sUnitSchema } from '../../model/facts/names.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
+import { takesValue } from './known-flags.ts'
 import { shownCommand } from './shown-files.ts'
 
 /*
@@ -53,7 +54,10 @@ export function execWords(show: string): string[] {
   const [, argv, end] = (property(show, 'ExecStart') ?? '').split(/ argv\[\]=| ; ignore_errors=/, 3)
   if (argv === undefined || end === undefined)
     throw new FailedError('systemctl show: expected "ExecStart={ path=... ; argv[]=... ; ..."')
-  return splitWords(argv)
+  // Of an empty word, only its blank is left. After a flag, the next word would be taken for the value.
+  return splitWords(
+    argv.replace(/(?<= --([a-z0-9-]+)) (?= )/g, (blank, name: string) => (takesValue(name) ? '=' : blank)),
+  )
 }
 
 /**
