@@ -45,6 +45,8 @@ export const k3sSchema = z.object({
   editedArguments: z.array(z.string()).exactOptional(),
   /** Further files that K3s reads at its start, and that were written or deleted since. Also absent if there are none. */
   newerFiles: z.array(z.string()).exactOptional(),
+  /** The files that give an external datastore's address, and were written since K3s started. Also absent if there are none. */
+  newerDatastoreFiles: z.array(z.string()).exactOptional(),
   /** Files of the unit whose edits systemd has not loaded. Also absent if there are none. */
   unloadedFiles: z.array(z.string()).exactOptional(),
   /** The add-ons that a server's `disable` names. Also absent if there are none. */
@@ -100,6 +102,16 @@ function newerFilesIn(sections: Sections, { settings, passedOn }: Pick<Flags, 's
 
 /** Whether one of K3s' files has the flag or the variable for an external datastore. */
 export const namesDatastore = (text: string): boolean => /^[^#\n]*datastore[-_]endpoint/im.test(text)
+
+/** The address may also stand in a variable of any name, which the unit's command has. */
+function newerDatastoreFilesIn(sections: Sections, files: Record<string, TextFile>, show: string): string[] {
+  const [, written = ''] = /datastore-endpoint[= ](\S*)/.exec(execWords(show).join(' ')) ?? []
+  const used = [...written.matchAll(/\$\{?(\w+)/g)].map(([, name]) => `${name}=`)
+  return pathsIn(sections, 'k3s.written').filter((path) => {
+    const text = files[path]?.text ?? ''
+    return namesDatastore(text) || used.some((start) => text.includes(start))
+  })
+}
 
 /** Three fields for each file: its path, `mode uid gid sha256`, and its text as base64. */
 function textFiles(sections: Sections): Record<string, TextFile> {
@@ -208,6 +220,7 @@ export const k3sFamily: Family<K3sFacts> = {
       newerFilesIn(sections, { settings, passedOn }),
       pathsIn(sections, 'k3s.unloaded'),
     ]
+    const newerDatastoreFiles = flags['datastore-endpoint'] ? newerDatastoreFilesIn(sections, files, show) : []
     return {
       version,
       files: Object.fromEntries(shown),
@@ -216,6 +229,7 @@ export const k3sFamily: Family<K3sFacts> = {
       settings,
       passedOn: unlessThrown(() => effectiveFlags(sources).passedOn) ?? passedOn,
       ...(newerFiles.length > 0 && { newerFiles }),
+      ...(newerDatastoreFiles.length > 0 && { newerDatastoreFiles }),
       ...(unloadedFiles.length > 0 && { unloadedFiles }),
       ...(disabled && { disabled }),
       ...(nodeLabels && { nodeLabels }),

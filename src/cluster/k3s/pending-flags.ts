@@ -186,6 +186,24 @@ function datastoreChanges({ k3s, etcd }: NodeFacts, started: Started): Pending[]
   return [{ name: 'flag-applied:datastore-endpoint', detail }]
 }
 
+/** Whether the run has written this file itself since K3s started: with other flags than K3s runs with, or back as it was. */
+function isWrittenByRun({ name, k3s }: NodeFacts, path: string, started: Flags, { facts, made }: Situation): boolean {
+  const own = flagsSetBy(made).filter((one) => one.target === name && one.path === path)
+  const isRestored = k3s.files[path]?.text === facts.nodes[name]?.k3s.files[path]?.text
+  return own.some(({ key }) => isRestored || k3s.flags[key]?.value !== started.flags[key]?.value)
+}
+
+/** K3s also wipes the address from its process's arguments, so only the time of its file can show an edit. */
+function datastoreMayChange(facts: Facts, node: NodeFacts, started: Flags | null, run: Situation): Pending[] {
+  if (node.unit.role !== 'server' || datastoreOf(facts) !== 'external') return []
+  return (node.k3s.newerDatastoreFiles ?? [])
+    .filter((path) => started === null || !isWrittenByRun(node, path, started, run))
+    .map((path) => ({
+      name: `file-applied:${path}`,
+      detail: `${path} has the address of the datastore, and has been written since K3s started. If that address has changed, K3s would use another datastore after the run's restart, or fail to start`,
+    }))
+}
+
 /** A run or its rollback may have been interrupted between its edit of the unit and the reload. */
 function isOwnEdit({ name, k3s: { files, flags } }: NodeFacts, path: string, { facts, made }: Situation): boolean {
   const text = files[path]?.text ?? ''
@@ -230,7 +248,9 @@ function editsPending(facts: Facts, node: NodeFacts, run: Situation, here: About
     ...labelsChanged(node, facts).map(
       harm("make node-label and the Node's label agree, by an edit of K3s' files or with kubectl label node"),
     ),
-    ...filesChanged(node).map(harm(`make sure that the file says what you want, and ${restart}`)),
+    ...[...filesChanged(node), ...datastoreMayChange(facts, node, started, run)].map(
+      harm(`make sure that the file says what you want, and ${restart}`),
+    ),
   ]
 }
 
@@ -260,7 +280,7 @@ export const noEditPending: Rule = {
     ...onEachNode(now, 'k3s', applied, (_, here, node) => editsPending(now, node, run, here)),
   ],
   reason:
-    "A restart applies every edit since K3s' last start: of its flags and variables, its unit, `registries.yaml`, containerd's templates and the kubelet's configuration. A file counts by its modification time. Of an entry of a flag, only the key is shown, because the value may be a secret. An edit of the unit needs `systemctl daemon-reload` first. [Some edits are not found](limits.md#edits-that-no-rule-finds).",
+    "A restart applies every edit since K3s' last start: of its flags and variables, its unit, `registries.yaml`, containerd's templates and the kubelet's configuration. A file counts by its modification time, and so does the address of an external datastore. Of an entry of a flag, only the key is shown, because the value may be a secret. An edit of the unit needs `systemctl daemon-reload` first. [Some edits are not found](limits.md#edits-that-no-rule-finds).",
   remedy: 'Undo the edit, or restart K3s yourself first.',
   restsOn: { source: 'K3s v1.37.4, pkg/configfilearg/parser.go and pkg/nodeconfig/nodeconfig.go' },
   examples: [

@@ -80,6 +80,8 @@ if [ -n "$k3s_unit" ]; then
   emit k3s.files whole_files $k3s_files
   # shellcheck disable=SC2086
   emit k3s.readonly read_only $k3s_files "$k3s_config.d"
+  # shellcheck disable=SC2086
+  emit k3s.written find -L $k3s_files -prune -type f -newer "$k3s_data/agent/etc/containerd/config.toml"
   emit k3s.config printf %s "$k3s_config"
   if has k3s && [ "$(command -v k3s)" != "$bundled/k3s" ]; then k3s_program=k3s; else emit k3s.program printf %s "$k3s_program"; fi
   emit k3s.version timeout $((20 * pace)) "$k3s_program" --version

@@ -173,6 +173,15 @@ test('files that were written since K3s started are named, but not those that K3
   expect((await read({ files, setup: `touch -d 2020-01-01 ${older.join(' ')}` })).k3s?.newerFiles).toEqual(newer)
 })
 
+test.each([
+  ['2020-01-01', [config]],
+  ['2099-01-01', undefined],
+])("the file with a datastore's address, if K3s started on %s", async (day, newer) => {
+  const started = '/var/lib/rancher/k3s/agent/etc/containerd/config.toml'
+  const files = { [started]: '', [config]: 'datastore-endpoint: postgres://db\n' }
+  expect((await read({ files, setup: `touch -d ${day} ${started}` })).k3s?.newerDatastoreFiles).toEqual(newer)
+})
+
 test.each([true, false])('a unit that is newer than the start, and needs a reload: %s', async (needsReload) => {
   const started = '/var/lib/rancher/k3s/agent/etc/containerd/config.toml'
   const { k3s } = await read({ files: { [started]: '' }, setup: `touch -d 2020-01-01 ${started}`, needsReload })

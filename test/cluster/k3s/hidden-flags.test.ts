@@ -4,14 +4,14 @@ import { datastoreOf } from '../../../src/cluster/datastore/kind.ts'
 import { k3sFamily } from '../../../src/cluster/k3s/facts.ts'
 import { sha256 } from '../../../src/engine/json.ts'
 import { Sections } from '../../../src/model/facts/sections.ts'
-import { beforeRestart } from '../../support/rules.ts'
+import { beforeRestart, judged } from '../../support/rules.ts'
 import { someFacts } from '../../support/some-facts.ts'
 
 const unit = '/etc/systemd/system/k3s.service'
 const [variables, config] = [`${unit}.env`, '/etc/rancher/k3s/config.yaml']
 
-/** @param started the arguments in K3s' annotation */
-function server({ args = '', files = {}, started = ['--datastore-endpoint', '********'] }) {
+/** @param started the arguments in K3s' annotation. @param written the files that are newer than its start */
+function server({ args = '', files = {}, written = [], started = ['--datastore-endpoint', '********'] }) {
   const show = [
     `ExecStart={ path=/usr/local/bin/k3s ; argv[]=/usr/local/bin/k3s server ${args} ; ignore_errors=no }`,
     `FragmentPath=${unit}`,
@@ -23,6 +23,7 @@ function server({ args = '', files = {}, started = ['--datastore-endpoint', '***
     'k3s.unit': 'k3s.service',
     'k3s.show': show.join('\n'),
     'k3s.files': texts.map(([path, text]) => `${path}\0${600} 0 0 ${sha256(text)}\0${btoa(text)}\0`).join(''),
+    'k3s.written': written.join('\n'),
     'k3s.config': config,
     'k3s.version': 'k3s version v1.34.4+k3s1',
   }
@@ -49,7 +50,7 @@ test.each([
   { args: '--datastore-endpoint  --token s3cret' },
   { args: '--datastore-endpoint ${DB} --token s3cret', files: { [variables]: 'DB=\n' } },
 ])('an empty address means SQLite, and is no edit: %j', (given) => {
-  const facts = server(given)
+  const facts = server({ ...given, written: [unit, config] })
   facts.nodes.s1.etcd = { initialized: false, sqliteSizeBytes: 4096 }
   expect(datastoreOf(facts)).toBe('sqlite')
   expect(names(beforeRestart(facts))).toEqual([])
@@ -60,4 +61,33 @@ test('an unsupported flag counts only with a value', () => {
   const others = (text: string) => server({ files: { [config]: text } }).nodes.s1.k3s.otherFlags.map(({ name }) => name)
   expect(others('vpn-auth: ""\ncontainer-runtime-endpoint:\n')).toEqual([])
   expect(others('vpn-auth: name=tailscale\n')).toEqual(['vpn-auth'])
+})
+
+test.each([
+  [config, { files: { [config]: 'datastore-endpoint: postgres://s3cret' } }],
+  [unit, { args: '--datastore-endpoint=postgres://s3cret' }],
+  [variables, { files: { [variables]: 'K3S_DATASTORE_ENDPOINT=postgres://s3cret' } }],
+  [variables, { args: '--datastore-endpoint $DB', files: { [variables]: 'DB=postgres://s3cret' } }],
+])('a restart may apply another address if %s is newer than the start (%#)', (path, given) => {
+  const other = `${config}.d/names.yaml`
+  const files = { ...given.files, [other]: '# datastore-endpoint is elsewhere\ntls-san: a.example' }
+  const found = (written: string[]) => beforeRestart(server({ ...given, files, written }))
+  expect(names(found([other]))).toEqual([])
+  expect(names(found([other, path]))).toEqual([`file-applied:${path}`])
+  expect(JSON.stringify(found([path]))).not.toContain('s3cret')
+})
+
+test("the run's own edit of a unit with the address is no edit of the address, but one after its restart may be", () => {
+  const withBackend = (backend: string, running: string) =>
+    server({
+      args: `--datastore-endpoint=postgres://db --flannel-backend=${backend}`,
+      written: [unit],
+      started: ['--datastore-endpoint', '********', '--flannel-backend', running],
+    })
+  const change = { files: [{ path: unit, edits: [{ key: 'flannel-backend', value: 'none' }] }] }
+  const run = { facts: withBackend('vxlan', 'vxlan'), made: [{ operation: 'k3s.flags', target: 's1', change }] }
+  const blocks = (facts) => names(judged(['restarts-k3s'], facts, run)).includes(`file-applied:${unit}`)
+  expect(blocks(withBackend('none', 'vxlan')), 'before the restart').toBe(false)
+  expect(blocks(withBackend('vxlan', 'vxlan')), 'undone before the restart').toBe(false)
+  expect(blocks(withBackend('none', 'none'))).toBe(true)
 })

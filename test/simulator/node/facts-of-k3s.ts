@@ -60,6 +60,7 @@ export const k3sSections: SectionsOf = (state, node) => {
     ['k3s.unit', `${node.unit.name}.service`],
     ['k3s.show', shown(node)],
     ['k3s.files', files.join('')],
+    ['k3s.written', ''],
     ['k3s.config', configFile],
     ['k3s.version', `k3s version ${node.onDisk?.version ?? 'v1.31.4+k3s1'} (a562d090)\n`],
     ['k3s.cni', node.files[containerdConfig]?.text.split(/(?=\[plugins\.cri\.cni\])/)[1] ?? ''],
