@@ -2,6 +2,7 @@ import type { KubeApi } from '../access/kube/api.ts'
 import { readKube } from '../access/kube/read.ts'
 import { UnknownOutcomeError, UnreachableError } from '../access/ssh/errors.ts'
 import type { Nodes } from '../access/ssh/node.ts'
+import { keepingLast } from '../base/cached.ts'
 import { defined } from '../base/defined.ts'
 import { FailedError, InputError, messageOf } from '../base/errors.ts'
 import { readBalancers } from '../changes/load-balancer/read.ts'
@@ -12,6 +13,7 @@ import type { Clock, FactsReader } from '../engine/model.ts'
 import type { Inventory } from '../inventory/schema.ts'
 import type { Facts, NodeFacts, NodeFamily, NodePart } from '../model/facts/facts.ts'
 import { factsWithoutSecrets, marksOf, withShownDigests } from '../model/facts/secrets.ts'
+import type { World } from '../model/steps/world.ts'
 import { readStuck } from '../rollback/recovery/stuck/read.ts'
 import { readTraffic } from '../traffic/flows/watcher.ts'
 import { changedIn, probeFamilies } from '../traffic/judge/paths.ts'
@@ -26,7 +28,7 @@ const probes = [...probeFamilies, 'paths', 'writes', 'baseline'] as const
 /** Each tries something on the cluster. It gets all other facts, and the record that its result will be compared with. */
 type Probes = { [Name in (typeof probes)[number]]: (facts: Facts, before?: Facts) => Promise<Facts[Name]> }
 
-export interface FactsSources extends Probes {
+export interface FactsSources extends Probes, Pick<World, 'foundValues'> {
   inventory: Pick<Inventory, 'spellings' | 'cluster' | 'nodes' | 'probes' | 'accept' | 'cilium'>
   nodes: Nodes
   kube: KubeApi
@@ -64,9 +66,10 @@ const isNoAnswer = (error: unknown): error is Error =>
 export function factsReader(sources: FactsSources): FactsReader<Facts> {
   const nodeNames = sources.inventory.nodes.map((node) => node.name)
   const lastSandboxes = new Map<string, NodeFacts['sandboxes']>()
-  const marks = marksOf(sources.inventory)
+  const marksWith = keepingLast((found: string | undefined) => marksOf(sources.inventory, found))
   const passedOn = new PassedOn()
-  const shown = <T>(answer: T): T => factsWithoutSecrets(answer, marks)
+  let foundValues: string | undefined
+  const shown = <T>(answer: T): T => factsWithoutSecrets(answer, marksWith(foundValues))
   const readNode = async (
     name: string,
     families: readonly (NodeFamily | NodePart)[],
@@ -101,6 +104,7 @@ export function factsReader(sources: FactsSources): FactsReader<Facts> {
       return null
     },
     async read(families, targets, previous, records) {
+      if (sources.foundValues) foundValues = await sources.foundValues()
       const ofNodes = families.filter((name) => isNodeFamily(name) || isNodePart(name))
       const asked = typeof targets === 'string' ? nodeNames : targets.filter((target) => nodeNames.includes(target))
       const isWanted = (name: string) => {

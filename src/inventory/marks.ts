@@ -5,6 +5,7 @@
  * - `*** (installed)`: only Cilium's release has it.
  * So two marks differ if the inventory asks for another value than the installed one, and every machine that has the inventory
  * makes the same marks, without a key. Where a place has several values, as in a list, a number tells them apart.
+ * In a run, the installed values that it found keep their numbers. So one that somebody has set since gets another.
  */
 import { FailedError } from '../base/errors.ts'
 import { isMembers } from '../base/files/yaml-value.ts'
@@ -59,13 +60,20 @@ function markOf(whose: 'yours' | 'installed', number: number, place: string, lea
 
 export const installedMark = markOf('installed', 1, '', '')
 
+export const hasInstalledMarks = (text: string): boolean => text.includes('*** (installed')
+
 export class Marks {
   readonly #own: readonly object[]
   readonly #yours: Numbers = new Map()
   readonly #spellings: Spellings | undefined
+  readonly #found: unknown
 
-  /** @param own the inventory's values and those of its values file, with their secrets */
-  constructor(own: readonly object[], spellings?: Spellings) {
+  /**
+   * @param own the inventory's values and those of its values file, with their secrets
+   * @param found the release's values before a run's first write, with their secrets
+   */
+  constructor(own: readonly object[], spellings?: Spellings, found?: unknown) {
+    this.#found = found
     this.#own = own
     this.#spellings = spellings
     for (const { place, leaf } of own.flatMap(hiddenIn)) numbered(this.#yours, place, leaf)
@@ -73,7 +81,7 @@ export class Marks {
 
   #speller(): (leaf: Leaf, position: Position) => Leaf {
     const installed: Numbers = new Map()
-    return (leaf, position) => {
+    const spell = (leaf: Leaf, position: Position): Leaf => {
       const { place } = position
       const spelled = this.#spellings?.get(place)
       if (spelled?.has(formerMark(leaf))) return formerMark(leaf)
@@ -83,6 +91,8 @@ export class Marks {
         ? markOf('installed', numbered(installed, place, leaf), place, leaf)
         : markOf('yours', number, place, leaf)
     }
+    withLeaves(this.#found, spell)
+    return spell
   }
 
   /** The settings as plans have them. */

@@ -7,6 +7,7 @@ import type { Awaited, Nodes } from '../access/ssh/node.ts'
 import { awaitedText } from '../access/ssh/run.ts'
 import { createRedactor, type Secrets } from '../access/ssh/secrets.ts'
 import { tryTcp } from '../access/tcp.ts'
+import { foundValuesOf } from '../changes/release/real-values.ts'
 import { readOperator } from '../collect/operator.ts'
 import { parseFacts } from '../collect/schema.ts'
 import type { Emit } from '../engine/events.ts'
@@ -25,7 +26,7 @@ import { fileBackups } from '../model/steps/backups.ts'
 import { keepFlows } from './flows.ts'
 import { helmsOf, lostChartOf } from './kept-download.ts'
 import { lockOptions, useLocks } from './locks.ts'
-import { type Context, clusterReader, lockPlaces, openRun } from './open-run.ts'
+import { type ClusterAccess, type Context, clusterReader, lockPlaces, openRun } from './open-run.ts'
 import { refuseOtherInventory } from './plan-check.ts'
 import { probeFolder } from './probe-folder.ts'
 import type { RunbookFile } from './runbook-file.ts'
@@ -56,7 +57,7 @@ export function connect(
   inventory: Inventory,
   { secrets, note }: Person,
   purpose: 'read' | 'probe' | 'change',
-  run: (Pick<RunFiles, 'logDir'> & { emit: Emit }) | null = null,
+  run: (Pick<RunFiles, 'logDir'> & Pick<ClusterAccess, 'foundValues'> & { emit: Emit }) | null = null,
 ): Connections {
   const redactor = createRedactor()
   const tell = (awaited: Awaited) =>
@@ -88,6 +89,7 @@ export function connect(
       clock: systemClock,
       storedFlows: () => (stored ??= storedFlows(inventory)),
       storedBaseline: () => storedBaseline(inventory),
+      ...(run?.foundValues && { foundValues: run.foundValues }),
     },
     tryTcp,
     inventory.cilium.install === 'helm' ? readOperator : undefined,
@@ -178,11 +180,13 @@ export async function connectRun(job: RunToConnect, person: Person, outside: Dri
   const store = await openRunStore(inventory.stateDir, inventory.cluster.name)
   const others: ConnectedRun[] = []
   for (const one of later) others.push(await connectRun(one, person, outside))
-  const cluster = connect(inventory, person, 'change', { logDir: run.logDir, emit: driving.emit })
-  const { nodes, kube } = cluster
   const backups = fileBackups(run.backupsDir)
+  const found = foundValuesOf(backups, inventory, initialFacts)
+  const cluster = connect(inventory, person, 'change', { ...found, logDir: run.logDir, emit: driving.emit })
+  const { nodes, kube } = cluster
   const context = openRun({
     ...driving,
+    ...found,
     emit(event) {
       if (event.kind === 'run-finished' || (event.kind === 'rollback-finished' && event.to === null))
         cluster.leaveNothing()

@@ -53,7 +53,7 @@ import { goalOfRun, toFlannel } from './rollback-runs.ts'
 import type { RunbookFile } from './runbook-file.ts'
 
 /** A cluster's nodes and API: real ones, or those of a simulation. */
-export interface ClusterAccess {
+export interface ClusterAccess extends Pick<World, 'foundValues'> {
   inventory: Inventory
   nodes: Nodes
   kube: KubeApi
@@ -247,6 +247,7 @@ export function openRun(parts: RunParts): Context {
     guards: networkGuards(nodes, guardMsOf(parts.initialFacts), parts.initialFacts.kube.nodes),
     probe: withFreshSandboxes(probe, look, parts.initialFacts),
     ...(lostChart && { lostChart }),
+    ...(parts.foundValues && { foundValues: parts.foundValues }),
   }
   return {
     ...parts,

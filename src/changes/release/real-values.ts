@@ -3,28 +3,49 @@ import { z } from 'zod'
 import { readChart } from '../../access/kube/read.ts'
 import { FailedError } from '../../base/errors.ts'
 import { parseJson } from '../../base/nesting.ts'
-import { parseYaml, rewritten, yamlText } from '../../base/yaml-text.ts'
+import { parseYaml, rewritten, sameValues, yamlText } from '../../base/yaml-text.ts'
 import { readInstallation } from '../../cluster/cilium/installation.ts'
 import { CLUSTER } from '../../engine/model.ts'
+import { hasInstalledMarks } from '../../inventory/marks.ts'
+import type { Inventory } from '../../inventory/schema.ts'
 import { asFormerlyRead } from '../../model/earlier-releases/chart-values.ts'
-import { marksOf, parsedYaml, withSecrets } from '../../model/facts/secrets.ts'
-import type { World } from '../../model/steps/world.ts'
+import type { Facts } from '../../model/facts/facts.ts'
+import { marksOf, parsedYaml, valuesWithoutSecrets, withSecrets } from '../../model/facts/secrets.ts'
+import type { Backups, World } from '../../model/steps/world.ts'
 
 const backup = 'cilium-values.json'
 const texts = z.array(z.string())
+
+/** The one that was saved last comes first. */
+async function keptValues(backups: Backups): Promise<string[]> {
+  const file = await backups.get(CLUSTER, backup)
+  return file === null ? [] : texts.parse(parseJson(Buffer.from(file).toString()))
+}
 
 /**
  * Saves the present values of Cilium's chart in the run's backups.
  * @returns all that this run has saved, the present ones first
  */
 export async function keepValues({ kube, backups }: Pick<World, 'kube' | 'backups'>): Promise<string[]> {
-  const file = await backups.get(CLUSTER, backup)
-  const kept = file === null ? [] : texts.parse(parseJson(Buffer.from(file).toString()))
+  const kept = await keptValues(backups)
   const present = (await readChart(kube))?.values
-  if (present === undefined || present === kept[0]) return kept
+  if (present === undefined) return kept
   const all = [present, ...kept.filter((text) => text !== present)]
-  await backups.put(CLUSTER, backup, Buffer.from(`${JSON.stringify(all, null, 2)}\n`))
+  if (!kept.includes(present)) await backups.put(CLUSTER, backup, Buffer.from(`${JSON.stringify(all, null, 2)}\n`))
   return all
+}
+
+/**
+ * Finds the values that the plan's marks `installed` stand for: the oldest saved ones that look like the planned ones. Up to 0.33,
+ * values that came back were moved to the front, so the last ones may be others.
+ */
+export function foundValuesOf(backups: Backups, inventory: Inventory, { kube }: Facts): Pick<World, 'foundValues'> {
+  const planned = kube.cilium.chart?.values ?? ''
+  if (!hasInstalledMarks(planned)) return {}
+  const marks = marksOf(inventory)
+  const isAsPlanned = (text: string) => sameValues(valuesWithoutSecrets(text, marks), planned)
+  let found: string | undefined
+  return { foundValues: async () => (found ??= (await keptValues(backups)).findLast(isAsPlanned)) }
 }
 
 /**
@@ -48,7 +69,8 @@ export async function saveOwnersValues({ kube, backups }: Pick<World, 'kube' | '
  */
 export async function realValues(world: World, values: string): Promise<string> {
   const kept = await keepValues(world)
-  const real = withSecrets(values, marksOf(world.inventory), [...kept, ...kept.map(asFormerlyRead)])
+  const marks = marksOf(world.inventory, await world.foundValues?.())
+  const real = withSecrets(values, marks, [...kept, ...kept.map(asFormerlyRead)])
   const wanted = parseYaml(real) ?? {}
   const [present] = kept
   const says = (text: string) => {

@@ -20,9 +20,12 @@ export const hidden = '***'
 
 export const hasMarks = (text: string): boolean => text.includes(hidden)
 
-/** @param inventory with its secrets */
-export const marksOf = ({ cilium, spellings }: Pick<Inventory, 'cilium' | 'spellings'>): Marks =>
-  new Marks([cilium.values, cilium.wanted?.values ?? {}], spellings)
+/**
+ * @param inventory with its secrets
+ * @param found the release's values before a run's first write, in YAML
+ */
+export const marksOf = ({ cilium, spellings }: Pick<Inventory, 'cilium' | 'spellings'>, found?: string): Marks =>
+  new Marks([cilium.values, cilium.wanted?.values ?? {}], spellings, found && parsedYaml(found))
 
 /** The inventory as plans are made from it. */
 export function inventoryWithoutSecrets(inventory: Inventory): Inventory {

@@ -99,6 +99,8 @@ export interface World {
   readonly guards: NetworkGuards
   /** The run's copy of a chart that its repository no longer gives. null: it does, or there is no copy. */
   lostChart?(repo: string, version: string): Promise<{ path: string; content: Uint8Array } | null>
+  /** The release's values before the run's first write, with their secrets. undefined: it has not written yet. Absent: no mark needs them. */
+  foundValues?(): Promise<string | undefined>
 }
 
 /** @throws FailedError when the API did not answer: its lists are then empty, which proves nothing */

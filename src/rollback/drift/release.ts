@@ -99,8 +99,9 @@ function ownersValues(
     const present = valuesOf(release.values)
     const known = valueSets.map(valuesOf).map((one) => (isOfOtherRuns ? (withMarksOf(present, one) as Values) : one))
     const isAsIn = (values: Values, path: string) => isSameValue(valueAt(values, path), valueAt(present, path))
-    // A HelmChartConfig from before the run adds its values to each set that the run writes.
-    const wasConfigured = (path: string) => isSetBy(chartConfig, path) && isAsIn(plannedValues, path)
+    // A HelmChartConfig from before the run adds its values to each set that the run writes. The run has no copy of its hidden ones.
+    const configured = withMarksOf(present, plannedValues) as Values
+    const wasConfigured = (path: string) => isSetBy(chartConfig, path) && isAsIn(configured, path)
     const changedFrom = (values: Values) =>
       differences(values, present).filter(
         (path) => !isUnder(path, transient) && !isAsIn(values, path) && !wasConfigured(path),

@@ -1,3 +1,4 @@
+import { foundValuesOf } from '../../../src/changes/release/real-values.ts'
 import type { EngineEvent } from '../../../src/engine/events.ts'
 import type { Plan } from '../../../src/engine/model.ts'
 import type { Operator } from '../../../src/engine/operator.ts'
@@ -52,8 +53,8 @@ export const accessOf = (process: OperatorProcess, inventory: Inventory): Cluste
   storedFlows: async () => process.simulation.state.lan && flowsToLan,
 })
 
-export const readerOf = (process: OperatorProcess, inventory: Inventory) =>
-  clusterReader(accessOf(process, inventory), async (address, port) =>
+export const readerOf = (process: OperatorProcess, inventory: Inventory, ofRun = {}) =>
+  clusterReader({ ...accessOf(process, inventory), ...ofRun }, async (address, port) =>
     overLine(process.simulation.state, attemptFromOutside(process.simulation.state, address, port)),
   )
 
@@ -68,8 +69,11 @@ export function contextOf(
 ): RunContext<Facts, World> {
   const access = accessOf(process, inventory)
   const host = `laptop-of-${process.operator}`
+  const backups = simulatedBackups(process, disk)
+  const found = foundValuesOf(backups, inventory, facts)
   const context = openRun({
     ...access,
+    ...found,
     ...others,
     runId,
     plan,
@@ -78,8 +82,8 @@ export function contextOf(
     journal: simulatedJournal(process, disk),
     journalToRead: () => simulatedJournal(process, disk),
     records: simulatedRecords(process, disk),
-    reader: readerOf(process, inventory),
-    backups: simulatedBackups(process, disk),
+    reader: readerOf(process, inventory, found),
+    backups,
     probe: simulatedProbe(process, disk, access.nodes.names),
     operator,
     interrupts: { stop: process.stop.signal, abort: process.abort.signal },
