@@ -128,7 +128,7 @@ export function openCluster(inventoryFile: string, settings: ClusterOptions = {}
       await supersedeEnded(file, folder, 'run')
       const inventory = read()
       const planned = await readPlan(planFile, inventory, options.runbook)
-      await admit(inventory, planned.plan, planFile, options.until)
+      await admit(inventory, person, planned, planFile, options.until)
       const earlier = options.breakLock === undefined ? await makeWayJob(open(), person, planned.plan) : null
       const before = earlier && (await drive(earlier, person, options))
       if (before && before.end !== 'finished') return before

@@ -42,7 +42,7 @@ export async function run(planPath: string | undefined, flags: RunFlags, self: C
   if (planPath === undefined && (await acceptAll(head, plan.findings, options, flags)))
     return await run(planPath, flags, self)
 
-  const approvers = await admit(inventory, plan, planPath, flags.until)
+  const approvers = await admit(inventory, personAt(terminal), planned, planPath, flags.until)
   if (plan.steps.length > 0) refuseUnjudged(plan, flags)
   if (approvers.length > 0 && !json) process.stdout.write(`Approved by ${approvers.join(', ')}\n`)
   const saved = await (await storeOf(inventory)).savePlan({ plan, facts })

@@ -6,6 +6,7 @@ import { balancersSchema } from '../changes/load-balancer/facts.ts'
 import { poolAnswersSchema } from '../changes/load-balancer/pool-answers.ts'
 import { jobImagesSchema } from '../changes/release/job-image.ts'
 import { repositorySchema } from '../changes/release/repository.ts'
+import { sealsSchema } from '../changes/release/seals.ts'
 import { installationSchema } from '../cluster/cilium/installation.ts'
 import { obstaclesSchema } from '../cluster/pods/obstacles.ts'
 import { chartSchema } from '../cluster/values/chart-facts.ts'
@@ -67,6 +68,7 @@ export const factsSchema = z.object({
   repository: repositorySchema.exactOptional(),
   poolAnswers: poolAnswersSchema.exactOptional(),
   jobImages: jobImagesSchema.exactOptional(),
+  seals: sealsSchema.exactOptional(),
   writes: writesSchema.exactOptional(),
   flows: flowsSchema.exactOptional(),
   formerFlows: flowsSchema.exactOptional(),

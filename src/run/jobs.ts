@@ -7,6 +7,7 @@ import { setMaxListeners } from 'node:events'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { BlockedError, InputError, nullIfFailed } from '../base/errors.ts'
+import { hidesValues, refuseBrokenSeals } from '../changes/release/seals.ts'
 import { execute, finishAfter, type RunEnd } from '../engine/execute.ts'
 import { linesOf } from '../engine/gate-step.ts'
 import { isBlocking, type Plan } from '../engine/model.ts'
@@ -20,11 +21,11 @@ import type { Inventory } from '../inventory/schema.ts'
 import { isInPlace, stepNamed } from '../moves/checkpoints.ts'
 import { stageAtRest } from '../moves/stages/failed.ts'
 import { keepCopy } from './chosen-runbook.ts'
-import { connectRun, type Driving, type Person } from './connections.ts'
+import { connect, connectRun, type Driving, type Person } from './connections.ts'
 import { withSpellingsOf } from './earlier-releases/spellings.ts'
 import { hasOtherValues } from './inventory-edits.ts'
 import { helmsOf, keepDownload } from './kept-download.ts'
-import { chartOfRun, keepFiles } from './kept-files.ts'
+import { chartOfRun, keepFiles, releaseOfPlan } from './kept-files.ts'
 import { buildFor, buildForRollback } from './needed-builds.ts'
 import type { Context } from './open-run.ts'
 import { continuedPlan } from './plan-check.ts'
@@ -72,17 +73,24 @@ export async function supersedeEnded(
  */
 export async function admit(
   inventory: Inventory,
-  plan: Plan,
+  person: Person,
+  { plan, facts }: Planned,
   path: string | undefined,
   until: string | undefined,
+  open: typeof connect = connect,
 ): Promise<string[]> {
   refuseBlocked(plan, `plan ${plan.id} is blocked`, 'Fix these findings, and then check again: migrate preflight')
   // After the findings: a blocked plan may have only its checks, and so lack the step.
   if (plan.steps.length > 0) lastStep(plan, until)
   refuseUnsaved(inventory, path)
-  if (inventory.approvals === undefined || path === undefined) return []
-  const { requireApprovals } = await import('./approvals.ts')
-  return await requireApprovals(path, plan, inventory.approvals)
+  if (path === undefined) return []
+  const { approvals } = inventory
+  const approvers = approvals ? await (await import('./approvals.ts')).requireApprovals(path, plan, approvals) : []
+  if (releaseOfPlan(plan) !== undefined && hidesValues(inventory, facts)) {
+    await using cluster = open(inventory, person, 'read')
+    await refuseBrokenSeals(cluster, inventory, facts)
+  }
+  return approvers
 }
 
 function refuseBlocked({ findings }: Plan, what: string, next: string): void {

@@ -2,11 +2,12 @@ import { randomBytes } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { createRedactor } from '../access/ssh/secrets.ts'
 import { defined } from '../base/defined.ts'
-import { InputError } from '../base/errors.ts'
+import { InputError, nullIfFailed } from '../base/errors.ts'
 import { toolVersion } from '../base/version.ts'
 import { askPool } from '../changes/load-balancer/pool-answers.ts'
 import { askJobImages } from '../changes/release/job-image.ts'
 import { askRepository } from '../changes/release/repository.ts'
+import { hidesValues, readSeals } from '../changes/release/seals.ts'
 import { standingOf } from '../cluster/cilium/standing.ts'
 import { imagesPresent } from '../cluster/pods/images-present.ts'
 import { digestOf } from '../engine/json.ts'
@@ -145,7 +146,7 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
     const { baseline } = await readIfAsked('baseline')
     return { flows, baseline }
   }
-  const [{ flows, baseline }, { writes }, formerFlows, poolAnswers, repository, jobImages] = await Promise.all([
+  const [{ flows, baseline }, { writes }, formerFlows, poolAnswers, repository, jobImages, seals] = await Promise.all([
     ofTraffic(),
     readIfAsked('writes'),
     isOnCilium && changesRelease
@@ -154,8 +155,14 @@ export async function readFacts(inventory: Inventory, person: Person, choice: Ch
     effects.has('moves-addresses') ? askPool(cluster.nodes, read, inventory.cilium) : undefined,
     changesRelease ? askRepository(cluster.nodes, read, inventory.cilium) : undefined,
     operations.includes(imagesPresent.name) ? askJobImages(cluster.nodes, read, inventory.cilium) : undefined,
+    // Only a saved plan needs them, and a plan for an incident must not fail for their sake.
+    hidesValues(inventory, read) ? readSeals(cluster, inventory, read).catch(nullIfFailed) : null,
   ])
-  const facts = { ...read, ...defined({ flows, formerFlows, writes, baseline, repository, poolAnswers, jobImages }) }
+  const facts = {
+    ...read,
+    ...defined({ flows, formerFlows, writes, baseline, repository, poolAnswers, jobImages }),
+    ...(seals && { seals }),
+  }
   return await withOwnReads(facts, choice, { ...cluster, inventory, clock: systemClock }, required)
 }
 

@@ -39,7 +39,7 @@ type More = Parameters<typeof homePlan>[2]
 async function blocksUntilAccepted(names: string[], values?: object, more: More = {}) {
   const plan = await homePlan(values, [], more)
   expect(plan.findings.filter(isBlocking).flatMap(({ accept, detail }) => accept ?? detail)).toEqual(names)
-  await expect(admit(someInventory, plan, undefined, undefined)).rejects.toThrow(JSON.stringify(names[0]))
+  await expect(admit(someInventory, {}, { plan }, undefined, undefined)).rejects.toThrow(JSON.stringify(names[0]))
   const inventory = `${more.inventory ?? ''}accept: ${JSON.stringify(names)}\n`
   const accepted = await homePlan(values, [], { ...more, inventory })
   expect(accepted.findings.filter(isBlocking)).toEqual([])

@@ -117,7 +117,7 @@ export class Site {
 
   async #run(planned, until) {
     if (planned === undefined) return
-    await admit(planned.inventory, planned.plan, undefined, until)
+    await admit(planned.inventory, {}, planned, undefined, until)
     await this.#makeWay(planned.plan)
     if (planned.plan.steps.length === 0) return
     this.saved = planned
