@@ -348,3 +348,33 @@ test.each([
   const before = stages.find(({ takesOver }) => takesOver).sharesWith
   expect(planned(context).steps.map(({ stepId }) => stepId)).toContain(`${before}-strategy`)
 })
+
+test.each([
+  ['of pods to Services. These connections break', plain, { ...plain, socketLB: { enabled: true } }],
+  [
+    'of pods to Services. These connections break',
+    { ...plain, socketLB: { enabled: true, hostNamespaceOnly: true } },
+    { ...plain, socketLB: { enabled: true } },
+  ],
+  ['of pods to nodes and to the outside', usual, { ...usual, bpf: { masquerade: true, hostLegacyRouting: true } }],
+  ['from a node to a pod on another node', usual, { ...usual, routingMode: 'tunnel', autoDirectNodeRoutes: false }],
+  ['outside the cluster to a pod on another node', { ...usual, loadBalancer: { mode: 'dsr' } }, usual],
+])('values without a stage of their own announce the end of open connections %s (%#)', (words, from, to) => {
+  const facts = having(stagesOf(wanting(from)).at(-1).values)
+  const announcing = (values: object) =>
+    stagesOf(wanting(values, facts)).flatMap(({ id, outage }) => (outage?.what.includes(words) ? id : []))
+  expect(announcing(to)).toEqual(['unproved'])
+  expect(announcing({ ...from, bpf: { ...from.bpf, lbMapMax: 9000 } })).toEqual([])
+})
+
+test('socketLB.enabled beside kube-proxy is announced in the plan of a move, and adds no blocker', () => {
+  const planWith = (socketLB: object) => planned(wanting({ ...plain, socketLB }))
+  const cutting = (socketLB: object) =>
+    planWith(socketLB).steps.flatMap(({ stepId, outage }) =>
+      outage?.what.includes('of pods to Services') ? stepId : [],
+    )
+  expect(cutting({ enabled: true })).toEqual(['unproved-agents-1'])
+  expect(cutting({ enabled: true, hostNamespaceOnly: true })).toEqual([])
+  const blockers = (socketLB: object) => planWith(socketLB).findings.filter(({ level }) => level === 'blocks')
+  expect(blockers({ enabled: true })).toEqual(blockers({}))
+})

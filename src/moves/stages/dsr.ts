@@ -38,10 +38,6 @@ export const dsr: StageDefinition = {
           title: 'Direct server return (DSR)',
           values: taken(context.now, context.end, ['loadBalancer.mode', 'loadBalancer.dsrDispatch', understandsDsr]),
           isTested: wasTried(context),
-          outage: {
-            what: 'open connections from outside the cluster to a pod on another node. These connections break',
-            expectedMs: 1_000,
-          },
         }
       : null,
 }

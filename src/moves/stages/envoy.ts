@@ -8,7 +8,7 @@ import { hasEnvoyPods, hasProxy } from '../../cluster/values/datapath.ts'
 import { valuesAtEnd, valuesAtStart } from '../../cluster/values/ends.ts'
 import { isOn, taken, type Values } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
-import type { Finding, Outage } from '../../engine/model.ts'
+import type { Finding } from '../../engine/model.ts'
 import { awaiting } from '../../engine/patience.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { Rule } from '../../model/rules/rule.ts'
@@ -24,12 +24,6 @@ import { type StageDefinition, stage } from './stage.ts'
 
 /** Not `ingressController`: it creates a LoadBalancer Service, and can take the Ingresses of another controller. */
 const paths = ['envoy', 'envoyConfig', 'l7Proxy', 'gatewayAPI']
-
-/** Seen once, and the cause is not known. */
-const podConnectionsMayEnd: Outage = {
-  what: 'open connections between pods of different nodes. A few of them may break',
-  expectedMs: 1_000,
-}
 
 /** Cilium sends packets to Envoy with these, unless it has `bpf.tproxy`. */
 const redirecting = ['NETFILTER_XT_TARGET_TPROXY', 'NETFILTER_XT_MATCH_SOCKET']
@@ -96,7 +90,7 @@ export const envoy: StageDefinition = {
     // That key changes many defaults, and whether Envoy has pods is only one of them.
     if (!changesUnder(context, paths) || changesUnder(context, ['upgradeCompatibility'])) return null
     const values = taken(context.now, context.end, paths)
-    const [had, has] = [hasProxy(context.now), hasProxy(values)]
+    const has = hasProxy(values)
     const hasGateways = isOn(values, 'gatewayAPI.enabled')
     const title = hasGateways ? 'Envoy and the Gateway API' : 'Envoy'
     return {
@@ -105,7 +99,6 @@ export const envoy: StageDefinition = {
       isTested: !has,
       // Then nothing starts that the stage must wait for.
       canShare: !hasEnvoyPods(values) && !hasGateways,
-      ...(had !== has && { outage: podConnectionsMayEnd }),
     }
   },
   effects: ['changes-envoy'],

@@ -3,7 +3,6 @@
 import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { ciliumPodRange } from '../../cluster/cilium/kept-range.ts'
-import { ipv6PodRange } from '../../cluster/flannel/network.ts'
 import { taken, type Values } from '../../cluster/values/paths.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
@@ -13,26 +12,19 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { type PlanningContext, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { minutes, onEveryNode } from '../../model/steps/step.ts'
 import type { World } from '../../model/steps/world.ts'
+import { masqueradedIpv6 } from './cuts.ts'
 import { devicePaths, isOnlySettings } from './settings.ts'
 import { masquerades, routesInBpf, type Stage, type StageDefinition, stage } from './stage.ts'
 
-const masqueradedIpv6 = (facts: Facts, values: Values): string | undefined =>
-  inForce(values, 'enableIPv6Masquerade') === false ? undefined : ipv6PodRange(facts)
-
 export const masquerading: StageDefinition = {
   id: 'masquerading',
-  plan({ now, end, facts }) {
+  plan({ now, end }) {
     if (masquerades(now) || !masquerades(end)) return null
     // Packets are then masqueraded only on Cilium's devices.
     const values = mergeValues(taken(now, end, devicePaths(now, end)), {
       bpf: { masquerade: valueAt(end, 'bpf.masquerade'), hostLegacyRouting: true },
     })
-    const outage = {
-      what: 'open connections of pods to the outside over IPv6. These connections break',
-      expectedMs: 1_000,
-    }
-    const stage = { title: 'eBPF masquerading', values, isTested: true, canShare: isOnlySettings }
-    return masqueradedIpv6(facts, values) ? { ...stage, outage } : stage
+    return { title: 'eBPF masquerading', values, isTested: true, canShare: isOnlySettings }
   },
 }
 
@@ -45,10 +37,6 @@ export const hostRouting: StageDefinition = {
           title: 'eBPF host routing',
           values: taken(now, end, ['bpf.hostLegacyRouting']),
           isTested: true,
-          outage: {
-            what: 'open connections of pods to nodes and to the outside. These connections break',
-            expectedMs: 1_000,
-          },
         },
 }
 

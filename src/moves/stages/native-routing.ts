@@ -3,7 +3,6 @@
 import { askHost } from '../../cluster/host/requests.ts'
 import { isNative } from '../../cluster/values/ends.ts'
 import { isOn, taken, withValue } from '../../cluster/values/paths.ts'
-import type { Outage } from '../../engine/model.ts'
 import { type PlanningContext, rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
 import { minutes, onEveryNode } from '../../model/steps/step.ts'
@@ -21,12 +20,6 @@ import { atOnce, routesDirectly, routesInBpf, type Stage, type StageDefinition, 
 /** With it, an agent that routes natively keeps its tunnel, and accepts what other nodes still send through it. */
 export const keepsTunnel = 'egressGateway.enabled'
 
-/** A node gives what it passes on the address of the interface that it leaves by, and that is no longer the tunnel. */
-const forwardedEnd: Outage = {
-  what: 'open connections from outside the cluster or from a node to a pod on another node. These connections break',
-  expectedMs: 1_000,
-}
-
 export const nativeRouting: StageDefinition = {
   id: 'native-routing',
   plan({ now, end }) {
@@ -39,7 +32,7 @@ export const nativeRouting: StageDefinition = {
       !isOn(now, 'ciliumEndpointSlice.enabled') &&
       (now.identityAllocationMode ?? 'crd') === 'crd'
     return canKeepTunnel
-      ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isTested: true, outage: forwardedEnd }
+      ? { ...stage, values: withValue(stage.values, keepsTunnel, true), isTested: true }
       : { ...stage, isTested: false, ...atOnce }
   },
 }

@@ -2,7 +2,7 @@ import type { z } from 'zod'
 import { parseYaml } from '../../base/yaml-text.ts'
 import { releaseChange, type values } from '../../changes/release/release-change.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { outsideConnectionsEnd } from './services.ts'
+import { outsideConnectionsEnd } from './cuts.ts'
 import { atOnce, type Stage } from './stage.ts'
 
 /** The stage that makes one change to the installed release, and keeps its other values. */

@@ -6,10 +6,10 @@ import { needsDevices } from '../../cluster/values/devices.ts'
 import { differences, isOn, taken, type Values } from '../../cluster/values/paths.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import { mergeValues } from '../../cluster/values/values.ts'
-import type { Outage } from '../../engine/model.ts'
 import { rollbackOnly, type StepTable, withOptions } from '../../model/steps/declare.ts'
 import { onRollback } from '../../model/steps/on-rollback.ts'
 import { minutes, onEveryNode } from '../../model/steps/step.ts'
+import { outsideConnectionsEnd } from './cuts.ts'
 import { devicePaths } from './settings.ts'
 import { type StageDefinition, servesServices, stage } from './stage.ts'
 
@@ -22,11 +22,6 @@ import { type StageDefinition, servesServices, stage } from './stage.ts'
 const notInReleaseTest = ['loadBalancer.serviceTopology', 'sctp.enabled']
 /** With these, Cilium serves more of what kube-proxy serves. So they can't wait for a later stage. */
 const likeKubeProxy = ['bpf.lbExternalClusterIP', 'nodePort.addresses', ...notInReleaseTest]
-
-export const outsideConnectionsEnd: Outage = {
-  what: 'open connections from outside the cluster to Services and host ports. These connections break',
-  expectedMs: 1_000,
-}
 
 export const services: StageDefinition = {
   id: 'services',

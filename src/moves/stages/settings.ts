@@ -165,12 +165,6 @@ export const settings: StageDefinition = {
         : 'Your settings',
       values,
       isTested: true,
-      ...(isAtConnect && {
-        outage: {
-          what: 'open connections of pods to Services. These connections hang until their programs give up',
-          expectedMs: 1_000,
-        },
-      }),
     }
   },
 }

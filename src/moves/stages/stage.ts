@@ -25,7 +25,7 @@ export interface Stage {
   lacksReleaseTest?: true
   /** Nodes with and without it do not reach each other's pods, so all agents but the first restart at once. */
   isAtOnce?: true
-  /** What it interrupts when the agents restart. */
+  /** What it interrupts when the agents restart. A definition leaves out what cuts.ts finds. */
   outage?: Outage
   /** Whose LoadBalancer addresses Cilium takes over, once it has the values. */
   takesOver?: 'MetalLB' | 'ServiceLB'
@@ -77,13 +77,11 @@ export function wavesOf(context: PlanningContext, { isAtOnce }: Stage): Wave[] {
   return numberedWaves({ ...waveRule(context.inventory), canary: firstNode(context) })
 }
 
-/** Of two changes that come with one restart. */
-export function bothOutages(one?: Outage, other?: Outage): Pick<Stage, 'outage'> {
-  const outage =
-    one && other
-      ? { what: `${one.what}; ${other.what}`, expectedMs: Math.max(one.expectedMs, other.expectedMs) }
-      : (one ?? other)
-  return outage ? { outage } : {}
+/** Of the changes that come with one restart. */
+export function allOutages(...given: (Outage | undefined)[]): Pick<Stage, 'outage'> {
+  const all = given.filter((one) => one !== undefined)
+  const expectedMs = Math.max(...all.map((one) => one.expectedMs))
+  return all.length === 0 ? {} : { outage: { what: all.map(({ what }) => what).join('; '), expectedMs } }
 }
 
 export const podsApart: Outage = { what: 'pods on different nodes', expectedMs: 30_000 }

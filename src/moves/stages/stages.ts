@@ -12,6 +12,7 @@ import type { PlanningContext } from '../../model/steps/declare.ts'
 import { addresses, addressesAlone, nodeAddresses } from './addresses.ts'
 import { bandwidth } from './bandwidth.ts'
 import { stagesBegun } from './begun.ts'
+import { cutsBetween } from './cuts.ts'
 import { dsr, dsrReady } from './dsr.ts'
 import { envoy } from './envoy.ts'
 import { extras, hubble, maglev } from './features.ts'
@@ -22,8 +23,8 @@ import { nativeRouting, tunnelOff } from './native-routing.ts'
 import { services } from './services.ts'
 import { beyondSettings, settings } from './settings.ts'
 import {
+  allOutages,
   atOnce,
-  bothOutages,
   type Stage,
   type StageContext,
   type StageDefinition,
@@ -89,13 +90,21 @@ function inOrder(order: readonly StageDefinition[], context: Omit<StageContext, 
     const forms = formsOf(now(), own, context.facts)
     const isTested = own.isTested && testedBuilds(id, version, context.facts, { forms }) !== undefined
     const lacksReleaseTest = own.isTested && !isTested
-    const stage = { id, ...own, before: now(), isTested, ...(lacksReleaseTest && { lacksReleaseTest }) }
+    const cuts = cutsBetween(now(), own.values, context.facts)
+    const stage = {
+      id,
+      ...own,
+      ...allOutages(own.outage, ...cuts),
+      before: now(),
+      isTested,
+      ...(lacksReleaseTest && { lacksReleaseTest }),
+    }
     // What comes after the addresses have moved can't join a restart before that.
     const last = stages.findLast(({ sharesWith, takesOver }) => !sharesWith || takesOver)
     const isShared = last && !last.takesOver && (typeof canShare === 'function' ? canShare(last) : canShare)
     const host = isShared ? last : undefined
-    if (host) Object.assign(host, { values: stage.values }, bothOutages(host.outage, stage.outage))
-    const restart = servesServices(stage.before) ? bothOutages(stage.outage, hostPortConnectionsEnd) : {}
+    if (host) Object.assign(host, { values: stage.values }, allOutages(host.outage, stage.outage))
+    const restart = servesServices(stage.before) ? allOutages(stage.outage, hostPortConnectionsEnd) : {}
     stages.push(host ? { ...stage, sharesWith: host.id } : { ...stage, ...restart })
   }
   // What is left does nothing, such as the port of a tunnel that is gone. It needs no restart of its own.
