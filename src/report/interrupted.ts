@@ -5,6 +5,7 @@ import type { JournalEntry } from '../engine/records.ts'
 import type { PairOutages } from '../evidence/outages/outages.ts'
 import { sum } from '../evidence/statistics/blocks.ts'
 import { longestPodWaitMs } from '../moves/gentle-restart/new-pods.ts'
+import { openConnections } from '../moves/stages/cuts.ts'
 import { type Interruption, interruptions, stepOutages, toTheApi } from './outages.ts'
 import { mayChange, summarise } from './plan-summary.ts'
 import { exposureOf } from './rollback-effects.ts'
@@ -53,8 +54,14 @@ export function interruptedBy({ plan, journal, pairs, beforehand }: RunData, sin
     value: `up to ${duration(some[0]?.longestMs ?? 0)} at a time`,
     note: `${some.length} of ${connections.filter((one) => destinationOf(one) === name).length} probed connections`,
   }))
+  const begun = journal.flatMap((one) =>
+    one.kind === 'step-started' && Date.parse(one.time) >= sinceMs ? one.stepId : [],
+  )
+  const announced = steps.flatMap(({ stepId, what }) => (begun.includes(stepId) ? what.split('; ') : []))
   return {
     steps,
+    /** The open connections whose end the plan has announced for the steps that ran. */
+    ended: [...new Set(announced.filter((what) => what.startsWith(openConnections)))],
     rows: [...down, ...(open ?? []).filter(isOwn).map(spanRow(policies, how, openMs)), ...byDestination] as Row[],
     probed,
     /** The longest first. */
@@ -94,4 +101,14 @@ function destinationOf({ id }: PairOutages): string {
 export const uninterruptedText = (probed: readonly PairOutages[]): string =>
   probed.length === 0
     ? 'Interruptions were not measured.'
-    : `No interruption on the ${probed.length === 1 ? 'one probed connection' : `${probed.length} probed connections`}.`
+    : `New connections worked throughout on the ${probed.length === 1 ? 'one probed path' : `${probed.length} probed paths`}.`
+
+/** Each attempt of a probe is a new connection, so none shows what became of those that were open. */
+export function unmeasuredText({
+  probed,
+  ended,
+}: Pick<ReturnType<typeof interruptedBy>, 'probed' | 'ended'>): string[] {
+  const unmeasured = 'Connections that were already open were not measured.'
+  if (ended.length > 0) return [`${unmeasured} The plan announced an interruption of ${ended.join('. Also of ')}.`]
+  return probed.length === 0 ? [] : [unmeasured]
+}

@@ -14,7 +14,7 @@ import { restsSwitchedBack } from '../moves/checkpoints.ts'
 import { afterSwitchBack, switchedBack } from '../moves/in-place/trial.ts'
 import { stageAtRest } from '../moves/stages/failed.ts'
 import type { Attempt } from '../traffic/probes/attempts.ts'
-import { interruptedBy, type RunData, uninterruptedText } from './interrupted.ts'
+import { interruptedBy, type RunData, uninterruptedText, unmeasuredText } from './interrupted.ts'
 import { acceptedIn, lastVerdict } from './last-verdict.ts'
 import { expectedOf, isOverdue, meantSilences, type StepOutage } from './outages.ts'
 import { movesToCilium } from './plan-summary.ts'
@@ -120,16 +120,19 @@ export function ownOutages(end: RunEnd) {
 }
 
 export function interruptedText(end: RunEnd, width: number): string {
-  const { rows, steps, probed, cut, podWaitMs } = ownOutages(end)
+  const { rows, steps, probed, ended, cut, podWaitMs } = ownOutages(end)
   const cells = rows.map(({ name, value, note }) => [name, `${value} (${note})`])
   if (probed.length === 0) cells.push(['connections', 'not measured'])
   const longest = cut
     .slice(0, 1)
     .map(({ id, longestMs }) => `Longest: ${duration(longestMs)}, on a connection to ${id.slice(id.indexOf('>') + 1)}`)
   const waited = podWaitMs === null ? [] : [`New pods waited up to ${duration(podWaitMs)} for their network.`]
+  const unmeasured = rows.length === 0 || ended.length > 0 ? unmeasuredText({ probed, ended }) : []
   return `${[
     ...(rows.length === 0 ? [uninterruptedText(probed)] : ['Interrupted:', ...indentedTable(cells, width)]),
-    ...[...longest, ...overdueText(steps), ...waited].flatMap((text) => paragraph(visible(text), width, '', '  ')),
+    ...[...longest, ...overdueText(steps), ...unmeasured, ...waited].flatMap((text) =>
+      paragraph(visible(text), width, '', '  '),
+    ),
   ].join('\n')}\n`
 }
 

@@ -97,17 +97,32 @@ test('a single lost attempt, or a pair that failed before the run, is shown but 
   expect(lines.join()).not.toContain('announced')
 })
 
-test('when nothing was interrupted, one line says so, but only if it was measured', () => {
+test('when no probe was interrupted, the last lines claim only what was measured', () => {
   expect(end([...begun, ...rest], probed('a/x>b/y:80'))).toEqual([
-    'No interruption on the one probed connection.',
+    'New connections worked throughout on the one probed path.',
+    'Connections that were already open were not measured.',
     next,
   ])
   expect(end([...begun, ...rest], [])[0]).toBe('Interruptions were not measured.')
 })
 
+test('an announced end of open connections is repeated if its step ran, although no probe shows it', () => {
+  const outage = { what: 'new pods; open connections of pods to Services. These connections break', expectedMs: 1_000 }
+  const cutting = {
+    ...plan,
+    steps: plan.steps.map((step) => (step.stepId === 'set-flags' ? { ...step, outage } : step)),
+  }
+  const said = (history: History, attempts: Attempt[]) => screen(history, attempts, [], cutting).replace(/\s+/g, ' ')
+  const words = 'not measured. The plan announced an interruption of open connections of pods to Services.'
+  for (const attempts of [probed('a/x>b/y:80'), probed('a/x>b/y:80', 21, 25), []])
+    expect(said([...begun, ...rest], attempts)).toContain(words)
+  expect(said([...begun, ...rest.slice(1)], probed('a/x>b/y:80'))).not.toContain(words)
+  expect(said([...begun, ...rest, ...rollback(null)], probed('a/x>b/y:80', 0, 0, 60))).not.toContain(words)
+})
+
 test('a rollback does not repeat the outages of its run', () => {
   const history = [...begun, ...rest, ...rollback(null)]
-  expect(end(history, probed('a/x>b/y:80', 21, 25, 60))[0]).toMatch(/^No interruption on/)
+  expect(end(history, probed('a/x>b/y:80', 21, 25, 60))[0]).toMatch(/^New connections worked/)
   expect(end(history, probed('a/x>b/y:80', 41, 44, 60))).toContain('Longest: 3 s, on a connection to b/y:80')
   expect(end(history, probed('a/x>b/y:80', 21, 25, 30))[0], 'the probe had ended').toBe(
     'Interruptions were not measured.',
@@ -140,7 +155,7 @@ describe('the verdict', () => {
       `  - ${accepted.detail}`,
       'Not known:',
       '  - too many',
-      expect.stringMatching(/^No interruption/),
+      expect.stringMatching(/^New connections worked/),
     ])
   })
 

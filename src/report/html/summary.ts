@@ -4,7 +4,7 @@ import { foldState, type RunState } from '../../engine/state.ts'
 import type { Compared } from '../../evidence/baseline/compare-periods.ts'
 import { isOfStage } from '../../model/earlier-releases/stages.ts'
 import { releaseOfPlan } from '../../run/kept-files.ts'
-import { api, interruptedBy, policies, type RunData, uninterruptedText } from '../interrupted.ts'
+import { api, interruptedBy, policies, type RunData, uninterruptedText, unmeasuredText } from '../interrupted.ts'
 import { acceptedIn, lastFindings, lastVerdict, type VerdictGroup } from '../last-verdict.ts'
 import { digits } from '../numbers.ts'
 import { listedSteps, movesToCilium } from '../plan-summary.ts'
@@ -40,7 +40,7 @@ ${figuresMarkup([...figures, ...compared(data)])}
 
 type Interrupted = ReturnType<typeof interruptedBy>
 
-function story({ plan, journal }: ReportData, state: RunState, { rows, probed }: Interrupted): string[] {
+function story({ plan, journal }: ReportData, state: RunState, { rows, probed, ended }: Interrupted): string[] {
   const cilium = `Cilium ${releaseOfPlan(plan)?.version ?? ''}`.trim()
   const tasks = [
     ...(movesToCilium(plan) ? [`move the pods from flannel and kube-router to ${cilium}`] : []),
@@ -61,6 +61,7 @@ function story({ plan, journal }: ReportData, state: RunState, { rows, probed }:
     rows.length === 0
       ? uninterruptedText(probed)
       : `Interrupted: ${rows.map(({ name, value }) => `${name}, ${value}`).join('; ')}.`,
+    ...unmeasuredText({ probed, ended }),
     accepted.length === 0 ? 'No harm was accepted.' : `Accepted harms: ${accepted.join(', ')}.`,
   ]
 }
