@@ -9,6 +9,7 @@ import { isAccepted } from '../../model/facts/accepted.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { type JudgedFlow, type JudgedFlows, judgedFlowSchema } from '../judge/flows.ts'
+import { allowanceFinder } from './allowed.ts'
 import { connectionFinder, refusalFinder } from './by-policies.ts'
 import { dropWeigher } from './drop-weight.ts'
 import type { Flows, RecordedFlow, SeenFlow, Traffic } from './facts.ts'
@@ -27,6 +28,11 @@ const lateMs = 2_000
 
 /** The rest of a datagram whose first fragment the line has lost. It has no port, so it is of no flow. */
 const isLeftOver = ({ reason }: SeenFlow): boolean => reason === 'First logical datagram fragment not found'
+
+const isByPolicy = ({ reason }: SeenFlow): boolean => reason?.startsWith('Policy denied') === true
+
+const allowIt =
+  "the recording lacks this flow, so the plan could not name it. Allow it in a NetworkPolicy, by the pods' labels and ports. To see where Cilium reads your policies differently: migrate policies"
 
 /** Cilium's monitor names only these protocols. */
 const keyOf = (flow: RecordedFlow): string =>
@@ -106,7 +112,7 @@ function withoutStrangers(flows: readonly SeenFlow[]): SeenFlow[] {
   )
   const isStranger = (drop: SeenFlow) =>
     drop.client.name === 'own-node' &&
-    drop.reason?.startsWith('Policy denied') &&
+    isByPolicy(drop) &&
     answers.get(pairOf(drop))?.some(({ lastMs }) => drop.lastMs - lastMs <= afterAnswerMs)
   return flows.filter((flow) => !isStranger(flow))
 }
@@ -180,7 +186,7 @@ export function judgeFlows(
   const weightOf = dropWeigher(context.facts.kube, podsBefore, wasEnforced)
   const closedBy = closedSince(context.facts, { ...context.facts, kube })
   const connectionsOf = connectionFinder(kube, pods)
-  const whyMeant = (drop: SeenFlow) => (drop.reason?.startsWith('Policy denied') ? closedBy(connectionsOf(drop)) : null)
+  const whyMeant = (drop: SeenFlow) => (isByPolicy(drop) ? closedBy(connectionsOf(drop)) : null)
   const blameOf = causeFinder(context, kube, traffic)
   function blameOfOwn(flow: SeenFlow): Blame | null {
     const blame = blameOf(flow)
@@ -196,6 +202,10 @@ export function judgeFlows(
     owner?.startsWith('Job/') || untilMs - (startedMs ?? untilMs) < 2 * lastingMs
   const starting = new Set([...Object.keys(before.cronJobs), ...kube.pods.filter(isNew).map(flowNameOf)])
   const isSettled = (flow: RecordedFlow) => !ownersOf(flow).some((name) => starting.has(name))
+  const withLasting = (flow: RecordedFlow, now: Seen): Seen =>
+    now.state === 'partly-dropped' && untilMs - Number(now.droppedMs) < settleMs && isSettled(flow)
+      ? { ...now, isLasting: true }
+      : now
   const known = [...Map.groupBy(worked, flowName).values()].flatMap((ways) => {
     const flow = latest(ways)
     if (flow === undefined) return []
@@ -211,8 +221,7 @@ export function judgeFlows(
     const ofOthers = doubtful.filter((one) => !isOurs(one))
     const [sure, all] = [seenOf(counts, untilMs), seenOf([...counts, ...ofOthers], untilMs)]
     const isInDoubt = !sure.state.endsWith('dropped') && ['dropped', 'partly-dropped'].includes(all.state)
-    const isLasting = sure.state === 'partly-dropped' && untilMs - Number(sure.droppedMs) < settleMs && isSettled(flow)
-    const unmeant: Seen = isInDoubt ? { ...all, state: 'partly-dropped' } : { ...sure, ...(isLasting && { isLasting }) }
+    const unmeant: Seen = isInDoubt ? { ...all, state: 'partly-dropped' } : withLasting(flow, sure)
     const [closed, intended] = [seenOf([...counts, ...meant], untilMs), meant[0] && whyMeant(meant[0])]
     const isClosed = intended && closed.state.endsWith('dropped') && !unmeant.state.endsWith('dropped')
     const ofCilium = isClosed ? { ...closed, intended } : unmeant
@@ -227,10 +236,21 @@ export function judgeFlows(
 
   const settled = new Set(before.flows.filter((flow) => flow.answered || !mayHaveWorked(flow)).flatMap(keysOf))
   const isRefused = refusalFinder(kube, pods)
+  const [ofKnown, isAllowed] = [new Set(worked.flatMap(keysOf)), allowanceFinder(kube, pods)]
   const others = [...seen].flatMap(([key, flows]) => {
-    const [flow, now] = [latest(flows), seenOf(flows, untilMs)]
-    if (flow === undefined || settled.has(key) || now.state !== 'dropped' || isOurs(flow)) return []
-    if (wasEnforced && isRefused(flow)) return []
+    const flow = latest(flows)
+    if (flow === undefined || ofKnown.has(key) || isOurs(flow)) return []
+    // What only Cilium's reading of the policies drops counts as if it had been seen to work.
+    const counting = flows.filter((one) => one.answered || (isByPolicy(one) && isAllowed(one) && !whyMeant(one)))
+    const cut = withLasting(flow, seenOf(counting, untilMs))
+    if (cut.state.endsWith('dropped'))
+      return judged(flow, null, {
+        ...cut,
+        reason: `${cut.reason}, although kube-router would allow it`,
+        remedy: allowIt,
+      })
+    const now = seenOf(flows, untilMs)
+    if (settled.has(key) || now.state !== 'dropped' || (wasEnforced && isRefused(flow))) return []
     return judged(flow, null, { ...now, state: 'new-drop' })
   })
 

@@ -12,7 +12,7 @@ export const judgedFlowSchema = z.object({
    * `dropped`: by Cilium, by a node's rule, or on the way to a server that runs.
    * `just-dropped`: too recently to tell it from a pod that starts. `partly-dropped`: other connections of it are answered,
    * or the drops may be a stranger's.
-   * `new-drop`: dropped, and not known to have worked before.
+   * `new-drop`: dropped, and neither the recording nor kube-router's reading of the policies shows that it worked before.
    * `unanswered`: it is not known whose fault that is. `not-seen`: not since the run's last change.
    */
   state: z.enum(['dropped', 'just-dropped', 'partly-dropped', 'unanswered', 'new-drop', 'not-seen', 'works']),
@@ -77,7 +77,7 @@ export const isDropped = (flow: JudgedFlow): boolean => verdictOfFlow(flow).verd
 
 /** `41 of 57 recorded flows were seen working on Cilium in 2 h; 14 not seen yet, 2 dropped` */
 export function flowCounts({ flows, fromMs, untilMs, changedMs = fromMs }: JudgedFlows): string {
-  const known = flows.filter(({ state }) => state !== 'new-drop')
+  const known = flows.filter(({ beforeMs }) => beforeMs !== null)
   if (known.length === 0) return 'No traffic of your applications was recorded on flannel, so none can be compared'
   const count = (state: JudgedFlow['state']) => known.filter((flow) => flow.state === state).length
   const [works, unseen, unanswered] = [count('works'), count('not-seen'), count('unanswered')]

@@ -65,16 +65,66 @@ test('drops beside answers block while they last, unless new pods explain them',
   expect([levels(990, old), levels(960, old), levels(990, recent)]).toEqual([['blocks'], ['warns'], ['warns']])
 })
 
-test('what was refused before, or would be, is no finding. What the baseline missed only warns', () => {
-  expect(states([`${toDb} - 0 0`], [drop(500, 990)])).toEqual([])
+const notByPolicy = drop(500, 990).replace('Policy_denied', 'No_tunnel')
+
+test('what was refused before, or would be, is no finding. Another drop that the baseline missed only warns', () => {
+  expect(states([`${toDb} - 0 0`], [notByPolicy])).toEqual([])
   expect(states([], [drop(500, 990)], { facts: cluster([{ policyTypes: ['Ingress'] }]) })).toEqual([])
-  expect(said([], [drop(500, 990)])).toEqual([
+  expect(said([], [notByPolicy])).toEqual([
     expect.stringMatching(/^warns: .*baseline does not show that this flow worked/),
   ])
 })
 
+describe('a flow that the recording lacks, and that policies drop', () => {
+  const allowing = (cidr: string) => ({ facts: cluster([{ ingress: [{ from: [{ ipBlock: { cidr } }] }] }]) })
+  const byRange = allowing('10.42.0.0/16')
+  const name = 'shop/web -> shop/db:5432/tcp'
+
+  test('blocks if kube-router would allow it, until it is accepted by its name', () => {
+    const text = `${name} is dropped: Policy denied, although kube-router would allow it, last 10 s ago`
+    expect(flowFindings(judged([], [drop(500, 990)], byRange))).toMatchObject([
+      { level: 'blocks', detail: text, fix: expect.stringContaining(`"${name}"`) },
+    ])
+    expect(said([], [drop(500, 990)], { ...byRange, accept: [name] })).toEqual([
+      `warns: ${text}. You accepted this loss`,
+    ])
+    expect(said([], [drop(500, 990)], allowing('10.9.0.0/16'))).not.toContainEqual(expect.stringContaining(name))
+  })
+
+  test.each([
+    ['its server was down in the recording', [`${toDb} - 0 0`], [drop(500, 990)], ['dropped']],
+    ['it was dropped just before the commit', [], [drop(995, 995)], ['just-dropped']],
+    ['only some of its connections are dropped', [], [answer(1000), drop(700, 990)], ['partly-dropped']],
+    ["it was a new pod's first packet", [], [answer(1000), drop(995, 995)], []],
+    ['it was repaired', [], [answer(990), drop(500, 900)], []],
+    ['its client is gone', [], [drop(500, 990, 'pod:shop/old at:10.42.1.5 6 5432')], ['new-drop']],
+  ])('if %s', (_, before, seen, expected) => {
+    expect(states(before, seen, byRange)).toEqual(expected)
+  })
+
+  test('is judged as kube-router sees it: a ping passes, and a NodePort of the own node leads to its pod', () => {
+    const closed = { facts: cluster([{ policyTypes: ['Ingress'] }]) }
+    expect(states([], [drop(500, 990, 'pod:shop/web at:10.42.1.5 1 0')], closed)).toEqual(['dropped'])
+
+    const toPods = (app: string) => {
+      const egress = [{ to: [{ podSelector: { matchLabels: { app } } }] }]
+      const facts = cluster([{ podSelector: { matchLabels: { app: 'web' } }, policyTypes: ['Egress'], egress }])
+      Object.assign(facts.kube.services[0], { selector: { app: 'db' } }).ports[0].targetPort = 5432
+      return { facts }
+    }
+    const atNode = (address: string) => [drop(500, 990, `pod:shop/web at:${address} 6 30432`)]
+    expect(states([], atNode('192.168.77.11'), toPods('db'))).toEqual(['dropped'])
+    expect(states([], atNode('192.168.77.11'), toPods('vpn'))).toEqual([])
+    expect(states([], atNode('192.168.77.12'), toPods('db'))).toEqual([])
+  })
+
+  test('does not count among the recorded flows', () => {
+    expect(flowsText(judged([], [drop(500, 990)], byRange), 120, { drops: false })[0]).toMatch(/^No traffic/)
+  })
+})
+
 test('a new drop blocks a run whose recording is on another machine, until it is accepted', () => {
-  const levels = (options: object) => flowFindings(judged([], [drop(500, 990)], options)).map(({ level }) => level)
+  const levels = (options: object) => flowFindings(judged([], [notByPolicy], options)).map(({ level }) => level)
   const recording = { isElsewhere: true }
   expect(levels({})).toEqual(['warns'])
   expect(levels({ recording })).toEqual(['blocks'])
@@ -82,9 +132,9 @@ test('a new drop blocks a run whose recording is on another machine, until it is
 })
 
 test('the rest of a datagram whose first fragment was lost is no new drop', () => {
-  const fragment = drop(500, 990, 'pod:shop/web at:10.42.1.5 0 0')
+  const fragment = drop(500, 990, 'pod:shop/web at:10.42.1.5 0 0').replace('Policy_denied', 'No_tunnel')
   expect(states([], [fragment])).toEqual(['new-drop'])
-  expect(states([], [fragment.replace('Policy_denied', 'First_logical_datagram_fragment_not_found')])).toEqual([])
+  expect(states([], [fragment.replace('No_tunnel', 'First_logical_datagram_fragment_not_found')])).toEqual([])
 })
 
 test('what slipped through while kube-router had no rules for a new pod has not worked', () => {
@@ -194,6 +244,10 @@ describe('a policy that the owner writes in the trial', () => {
       expect(judged([worked], [seen], { now }).flows.some(isDropped)).toBe(false)
     }
     expect(said([worked], [drop(900, 990).replace('Policy_denied', 'No_tunnel')], { now })[0]).toMatch(/^blocks/)
+  })
+
+  test('explains a drop that the recording lacks too', () => {
+    expect(said([], [drop(900, 990)], { now: onCilium([], ofCilium) })).toEqual([expect.stringMatching(/^warns/)])
   })
 
   test('does not excuse an old one that Cilium reads differently', () => {
