@@ -33,7 +33,7 @@ const causes: Record<Cause, { why: string; keep: string; close?: string }> = {
     why: 'without kube-proxy, Cilium takes the packets of Services before any firewall rule sees them',
     keep: 'keep kube-proxy',
     close:
-      'give the pods behind that port a NetworkPolicy that admits only their real clients (docs/firewalls.md#keep-it-closed), or keep kube-proxy',
+      "keep kube-proxy, or give the pods behind that port a NetworkPolicy that admits only their real clients. If some are outside the cluster, also set externalTrafficPolicy: Local on the Service, and list the nodes' addresses under the ipBlock's except: docs/firewalls.md#keep-it-closed",
   },
   'cluster-ip': {
     why: 'Cilium translates a ClusterIP that a pod calls before any firewall rule sees the packet',
