@@ -3,7 +3,7 @@
 import { mustWrite, script } from '../../access/ssh/run.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { ciliumPodRange } from '../../cluster/cilium/kept-range.ts'
-import { taken, type Values } from '../../cluster/values/paths.ts'
+import { taken } from '../../cluster/values/paths.ts'
 import { inForce } from '../../cluster/values/usual-defaults.ts'
 import { valueAt } from '../../cluster/values/value-checks.ts'
 import { mergeValues } from '../../cluster/values/values.ts'

@@ -48,7 +48,7 @@ test.each([
   { args: '--datastore-endpoint= --token s3cret' },
   // As systemd shows an empty word.
   { args: '--datastore-endpoint  --token s3cret' },
-  { args: '--datastore-endpoint ${DB} --token s3cret', files: { [variables]: 'DB=\n' } },
+  { args: `--datastore-endpoint \${DB} --token s3cret`, files: { [variables]: 'DB=\n' } },
 ])('an empty address means SQLite, and is no edit: %j', (given) => {
   const facts = server({ ...given, written: [unit, config] })
   facts.nodes.s1.etcd = { initialized: false, sqliteSizeBytes: 4096 }
