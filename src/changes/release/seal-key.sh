@@ -3,5 +3,6 @@
 # $1: K3s' data-dir
 
 ca=$1/server/tls/server-ca.key
-[ -s "$ca" ] || { echo "$ca is missing" >&2 && exit 1; }
-{ echo 'cni-migrate seals' && cat -- "$ca"; } | sha256sum
+secret=$(cat -- "$ca")
+[ -n "$secret" ] || { echo "$ca is missing" >&2 && exit 1; }
+printf 'cni-migrate seals\n%s' "$secret" | sha256sum
