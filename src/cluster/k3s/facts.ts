@@ -10,7 +10,7 @@ import type { Sections } from '../../model/facts/sections.ts'
 import { defaultBinDir, defaultConfDir } from '../host/cni-files.ts'
 import { splitWords } from '../netfilter/ruleset.ts'
 import { effectiveFlags, expandVariables, type FlagSources, type Flags } from './effective-flags.ts'
-import { shownConfig, shownFile } from './shown-files.ts'
+import { configForFlags, shownFile } from './shown-files.ts'
 import { shownWords } from './shown-flags.ts'
 import { execWords, parseUnit, property, type UnitFacts } from './unit.ts'
 
@@ -45,6 +45,8 @@ export const k3sSchema = z.object({
   editedArguments: z.array(z.string()).exactOptional(),
   /** Further files that K3s reads at its start, and that were written or deleted since. Also absent if there are none. */
   newerFiles: z.array(z.string()).exactOptional(),
+  /** The files that give an external datastore's address, and were written since K3s started. Also absent if there are none. */
+  newerDatastoreFiles: z.array(z.string()).exactOptional(),
   /** Files of the unit whose edits systemd has not loaded. Also absent if there are none. */
   unloadedFiles: z.array(z.string()).exactOptional(),
   /** The add-ons that a server's `disable` names. Also absent if there are none. */
@@ -95,6 +97,19 @@ function newerFilesIn(sections: Sections, { settings, passedOn }: Pick<Flags, 's
     const [, flag, path = line] = /^(config|private-registry)=(.*)/.exec(line) ?? []
     const counts = flag === undefined || (flag === 'config' ? line === ofKubelet : (settings[flag] ?? path) === path)
     return counts ? path : []
+  })
+}
+
+/** Whether one of K3s' files has the flag or the variable for an external datastore. */
+export const namesDatastore = (text: string): boolean => /^[^#\n]*datastore[-_]endpoint/im.test(text)
+
+/** The address may also stand in a variable of any name, which the unit's command has. */
+function newerDatastoreFilesIn(sections: Sections, files: Record<string, TextFile>, show: string): string[] {
+  const [, written = ''] = /datastore-endpoint[= ](\S*)/.exec(execWords(show).join(' ')) ?? []
+  const used = [...written.matchAll(/\$\{?(\w+)/g)].map(([, name]) => `${name}=`)
+  return pathsIn(sections, 'k3s.written').filter((path) => {
+    const text = files[path]?.text ?? ''
+    return namesDatastore(text) || used.some((start) => text.includes(start))
   })
 }
 
@@ -149,13 +164,16 @@ function cniDirs(sections: Sections): K3sFacts['cni'] {
 const execStartFile = (unit: UnitFacts, dropIns: readonly string[], files: Record<string, TextFile>): string =>
   dropIns.findLast((path) => /^ExecStart=./m.test(files[path]?.text ?? '')) ?? unit.fragmentPath
 
-/** An empty variable stays empty, because K3s takes it for none. */
+/** An empty value stays empty, because K3s takes it for none. */
 function shownSources({ role, args, files, env }: FlagSources): FlagSources {
   const words = shownWords(args.map(({ text }) => text))
   return {
     role,
-    args: args.map(({ from }, at) => ({ text: words[at] ?? '', from })),
-    files: files.map(({ path, text }) => ({ path, text: shownConfig(text) ?? text })),
+    args: args.map(({ text, from }, at) => ({
+      text: /^(--?[a-z0-9-]+=)?$/.test(text) ? text : (words[at] ?? ''),
+      from,
+    })),
+    files: files.map(({ path, text }) => ({ path, text: configForFlags(text) })),
     env: env.map((one) => ({ ...one, value: one.value && shownVariable(one.name, one.value) })),
   }
 }
@@ -202,6 +220,7 @@ export const k3sFamily: Family<K3sFacts> = {
       newerFilesIn(sections, { settings, passedOn }),
       pathsIn(sections, 'k3s.unloaded'),
     ]
+    const newerDatastoreFiles = flags['datastore-endpoint'] ? newerDatastoreFilesIn(sections, files, show) : []
     return {
       version,
       files: Object.fromEntries(shown),
@@ -210,6 +229,7 @@ export const k3sFamily: Family<K3sFacts> = {
       settings,
       passedOn: unlessThrown(() => effectiveFlags(sources).passedOn) ?? passedOn,
       ...(newerFiles.length > 0 && { newerFiles }),
+      ...(newerDatastoreFiles.length > 0 && { newerDatastoreFiles }),
       ...(unloadedFiles.length > 0 && { unloadedFiles }),
       ...(disabled && { disabled }),
       ...(nodeLabels && { nodeLabels }),
