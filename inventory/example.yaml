@@ -7,5 +7,5 @@ nodes:
   - { name: s3, role: server, address: 192.168.1.13 }
   - { name: a1, role: agent, address: 192.168.1.21 }
 cilium:
-  version: 1.19.6
+  version: 1.20.6
   podCidr: keep

@@ -6,5 +6,5 @@ nodes:
   - { name: s1, role: server, address: 192.168.77.11 }
   - { name: a1, role: agent, address: 192.168.77.21 }
 cilium:
-  version: 1.19.6
+  version: 1.20.6
   podCidr: keep

@@ -132,14 +132,14 @@ const chart = z
     '{repo: URL} or {path: FILE}',
   )
   .describe('Where the Helm chart comes from: `{repo: URL}`, or `{path: FILE}` for a packed chart (.tgz).')
-  .meta({ examples: [{ path: './cilium-1.19.6.tgz' }] })
+  .meta({ examples: [{ path: './cilium-1.20.6.tgz' }] })
 
 const cilium = z.strictObject({
   version: z
     .string()
     .refine((v) => semver.valid(v) === v, 'a full version without "v"')
     .describe('Version of Cilium to install: all three numbers, without "v".')
-    .meta({ examples: ['1.19.6'] }),
+    .meta({ examples: ['1.20.6'] }),
   podCidr: z
     .string()
     .refine(

@@ -50,7 +50,7 @@ const corpus: Record<string, [text: string, errors: string[]]> = {
     [
       'i.yaml:1:17 cluster.name: found "Home"; expected at most 63 lower-case letters, digits and "-", with a letter or digit first and last, such as home',
       'i.yaml:5:22 nodes[2].role: found "worker"; expected "server" or "agent"',
-      'i.yaml:6:19 cilium.version: found the number 1.18; expected text in quotes, such as "1.19.6"',
+      'i.yaml:6:19 cilium.version: found the number 1.18; expected text in quotes, such as "1.20.6"',
     ],
   ],
   'same node twice': [
@@ -131,7 +131,7 @@ const corpus: Record<string, [text: string, errors: string[]]> = {
   'chart that is neither a repository nor a file': [
     good.replace('1.18.6', '1.18.6, chart: {git: x}'),
     [
-      'i.yaml:6:34 cilium.chart: found a map; expected {repo: URL} or {path: FILE}, such as {path: ./cilium-1.19.6.tgz}',
+      'i.yaml:6:34 cilium.chart: found a map; expected {repo: URL} or {path: FILE}, such as {path: ./cilium-1.20.6.tgz}',
     ],
   ],
   'chart repository without encryption, whose charts anyone on the way could change': [

@@ -294,8 +294,10 @@ function withPathsTried(facts: Facts, { cilium }: Inventory): Facts {
 /** Without what needs helm's answer, and what every cluster with WireGuard gets: harms.test.ts */
 const problems = (facts: Facts, inventory: Inventory) =>
   foundInPlace(withPathsTried(facts, inventory), inventory).filter(
-    ({ id, level, kind }) =>
+    ({ id, level, kind, fix }) =>
       level !== 'fine' &&
+      // The line about a fault that nothing here sets off.
+      !(id === 'cilium-known-faults' && fix === undefined) &&
       !['values-chart', 'tunnel-new', 'wireguard-tested'].includes(id) &&
       !notices.test(`${level} ${id}`) &&
       !(id === 'own-rules-accept' && kind === 'note'),

@@ -170,9 +170,9 @@ const ofServices: Case[] = [
   ],
   [
     'external-addresses',
-    'set cilium.version in the inventory to 1.18.18',
+    'set cilium.version in the inventory to 1.19.12',
     [set({ version: '1.19.6' }), service({}, { type: 'LoadBalancer', localOnly: true })],
-    [set({ version: '1.18.18' })],
+    [set({ version: '1.19.12' })],
   ],
   [
     'chart-balancers',

@@ -6,7 +6,7 @@ import { usualValues } from '../../bench/gate/destinations.ts'
 import { ciliumPolicy, ciliumRulesOf } from '../../src/access/kube/cilium-policy.ts'
 import { bandwidthLimit } from '../../src/access/kube/facts.ts'
 import { askPool } from '../../src/changes/load-balancer/pool-answers.ts'
-import { skipsPolicyAfterItself } from '../../src/cluster/cilium/release-table.ts'
+import { minorOf } from '../../src/cluster/cilium/release-table.ts'
 import { bestRelease } from '../../src/cluster/cilium/releases.ts'
 import proofs from '../../src/cluster/cilium/tested.json' with { type: 'json' }
 import { withoutFlannel } from '../../src/cluster/flannel/flags.ts'
@@ -109,10 +109,6 @@ function withBalancers(facts): void {
 }
 
 describe('a hole in the policies of a release', () => {
-  test.each(['v1.33.5+k3s1', 'v1.34.1+k3s1', 'v1.36.3+k3s1', null])('init chooses none for %s', (kubernetes) => {
-    expect(skipsPolicyAfterItself(bestRelease({ kubernetes, kernels: ['6.8.0'] }))).toBe(false)
-  })
-
   test('what init chooses for the newest K3s needs no accepted name, also with an ipBlock', async () => {
     const kubernetes = 'v1.37.4+k3s1'
     const spoil = both(
@@ -121,16 +117,6 @@ describe('a hole in the policies of a release', () => {
     )
     const version = bestRelease({ kubernetes, kernels: ['6.8.0'] })
     expect(await blockers(undefined, { cilium: { version }, spoil })).toEqual([])
-  })
-
-  test('blocks a move in place before Cilium is installed', async () => {
-    await blocksUntilAccepted(['policy-skipped-once'], undefined, { cilium: { version: '1.19.12' } })
-  })
-
-  test('blocks a move that restarts pods, which pauses the policies too', async () => {
-    await blocksUntilAccepted(['policy-skipped-once', 'policies-paused'], undefined, {
-      cilium: { version: '1.20.5', podCidr: '10.52.0.0/16' },
-    })
   })
 })
 
@@ -659,10 +645,13 @@ describe('an ordinary cluster', () => {
       .filter(({ detail }) => !detail.includes('the saved facts'))
       .map(({ level, id }) => `${level} ${id}`)
 
-  test('has no warning, with the release that init chooses', async () => {
+  test('has only the line about a fault of all current releases, with the one that init chooses', async () => {
     const version = bestRelease({ kubernetes: 'v1.34.1+k3s1', kernels: [] })
-    // Every plan warns until this minor release of migrate has passed a move on a real cluster.
-    const ofEveryPlan = proofs.some(({ stages }) => stages.includes('move')) ? [] : ['warns handover-release']
+    // Every plan warns until this minor release of migrate has passed a move with that series on a real cluster.
+    const isProved = proofs.some(
+      ({ stages, cilium }) => stages.includes('move') && minorOf(cilium) === minorOf(version),
+    )
+    const ofEveryPlan = ['warns cilium-known-faults', ...(isProved ? [] : ['warns handover-release'])]
     expect(toRead(await homePlan())).toEqual(ofEveryPlan)
     expect(toRead(await homePlan(undefined, [], { cilium: { version } }))).toEqual(ofEveryPlan)
   })
@@ -670,7 +659,8 @@ describe('an ordinary cluster', () => {
   test('has at most four things to read with the values that most people want', async () => {
     const cilium = { loadBalancerPool: '192.168.77.240-192.168.77.250' }
     const all = toRead(await homePlan(usualValues, [], { cilium, spoil: withBalancers }))
-    expect(all.length, all.join()).toBeLessThanOrEqual(4)
+    const ofCluster = all.filter((one) => one !== 'warns handover-release')
+    expect(ofCluster.length, all.join()).toBeLessThanOrEqual(4)
     // Traefik leaves ServiceLB's addresses, for one that needs the only server.
     expect(all.filter((one) => one.startsWith('blocks'))).toEqual([
       'blocks addresses-kept',

@@ -80,8 +80,8 @@ describe("an absent key, an empty one and the chart's default", () => {
 
 test("a copy of the chart's file: keys that look like secrets add no stage, and another release's image is named", async () => {
   const copy = (tag: string) => home(`cni: {configMapKey: cni-config}\ntls: {ca: {key: ""}}\nimage: {tag: ${tag}}`)
-  expect(await problems(copy('v1.19.6'), 'stages-proved')).toEqual(await problems(home('{}'), 'stages-proved'))
-  expect(await problems(copy('v1.19.6'), 'values-images')).toEqual([])
+  expect(await problems(copy('v1.20.6'), 'stages-proved')).toEqual(await problems(home('{}'), 'stages-proved'))
+  expect(await problems(copy('v1.20.6'), 'values-images')).toEqual([])
   expect(await problems(copy('v1.20.0'), 'values-images')).toEqual([
     expect.stringMatching(/^blocks .* v.yaml:3: image.tag is v1.20.0/),
   ])
@@ -234,7 +234,7 @@ describe('a kernel without BTF', () => {
 
   test.each([
     ['{}', '1.19.11', /^warns/],
-    [replaced, '1.19.11', /^blocks .*for kubeProxyReplacement .* => set cilium.version in the inventory to 1.19.6,/],
+    [replaced, '1.19.11', /^blocks .*for kubeProxyReplacement .* => set cilium.version in the inventory to 1.18.18,/],
     ['socketLB: {enabled: true}', '1.19.8', /^blocks/],
     [replaced, '1.19.7', /^warns/],
     [`${replaced}ipv6: {enabled: true}`, '1.19.7', /^blocks .*IPv6 .* to 1.18.18,/],

@@ -150,7 +150,6 @@ test('a take-over that prepares the nodes again does not take the changes for it
 
 test('a take-over that has finished the move with an upgraded Cilium can roll it back', async () => {
   const site = elsewhere(await changed(trial, 'upgrades Cilium'))
-  site.inventory = { ...plain, accept: [...plain.accept, 'policy-skipped-once'] }
   expect(await site.type('resume')).toBeNull()
   expect(await checked(site)).toBe('')
 })

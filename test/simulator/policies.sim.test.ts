@@ -112,12 +112,11 @@ test('a forbidden packet that passes in the dry run stops the run before the swi
   const site = siteWith({ podSelector: { matchLabels: { app: 'nightly' } }, policyTypes: ['Ingress'] })
   expect(await site.type('run --until release-tried')).toBeNull()
   const nodes = Object.values(site.state.nodes)
-  for (const { files } of nodes)
-    files['/var/lib/cni-migrate/handover/tried'].text += '\nforbidden dropped\nto-itself passed\nafter-itself passed'
-  expect(await site.type('resume')).toContain('"policy-skipped-once"')
+  for (const { files } of nodes) files['/var/lib/cni-migrate/handover/tried'].text += '\nforbidden passed'
+  expect(await site.type('resume')).toContain('"policy-not-enforced"')
   expect(nodes.map(({ handover }) => handover.network)).not.toContain('cilium')
   const [run] = site.runs
-  run.of = { ...run.of, inventory: { ...run.of.inventory, accept: [...site.inventory.accept, 'policy-skipped-once'] } }
+  run.of = { ...run.of, inventory: { ...run.of.inventory, accept: [...site.inventory.accept, 'policy-not-enforced'] } }
   expect(await site.type('resume --until switch')).toBeNull()
   expect(nodes.map(({ handover }) => handover.network)).toEqual(nodes.map(() => 'cilium'))
 })

@@ -1,12 +1,6 @@
 import semver from 'semver'
 import { isInstalledByRun } from '../../cluster/cilium/health.ts'
-import {
-  bestRelease,
-  reportsInKnownFormat,
-  seriesOf,
-  testsKubernetes,
-  versionsOf,
-} from '../../cluster/cilium/releases.ts'
+import { reportsInKnownFormat, seriesOf, testsKubernetes } from '../../cluster/cilium/releases.ts'
 import { chartVersionOf } from '../../cluster/cilium/standing.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
 import { imagesUsable, sameImages } from '../../cluster/values/images.ts'
@@ -19,6 +13,7 @@ import { about, readAgain } from '../../model/steps/finding.ts'
 import { failureKeepsCilium, survivesFailure } from './failure-policy.ts'
 import type { InstalledBy } from './installers.ts'
 import { jobImageKnown, pullsJobImage } from './job-image.ts'
+import { eitherOf, takeReleaseWithout } from './other-release.ts'
 import { chartConfigCheck, managerKeptAway, noChartConfig, valuesAsDeclared, versionAsDeclared } from './ownership.ts'
 import { reachesRepository, repositoryReached } from './repository.ts'
 
@@ -158,8 +153,8 @@ function ciliumRemovable(facts: Facts, install: InstalledBy): Finding[] {
 
 const withKubernetes = about('cilium-kubernetes-version', 'this release of Cilium is tested with this Kubernetes')
 
-export function kubernetesTested(facts: Facts, { version }: CiliumSettings): Finding {
-  const { kube } = facts
+export function kubernetesTested(facts: Facts, cilium: CiliumSettings): Finding {
+  const [{ kube }, { version }] = [facts, cilium]
   const tested = seriesOf(version)?.kubernetes
   const tryIt = 'first test this combination on a practice cluster: migrate lab up --k3s like -i INVENTORY'
   const understood = agentsUnderstood(version)
@@ -172,10 +167,10 @@ export function kubernetesTested(facts: Facts, { version }: CiliumSettings): Fin
   const [first, last] = tested
   const range = `1.${first} to 1.${last}`
   if (testsKubernetes(version, kube.version)) return withKubernetes.fine(range)
-  const best = bestRelease(versionsOf(facts))
+  const isUntested = (release: string) => !testsKubernetes(release, kube.version)
   return withKubernetes.warns(
     `Cilium tests this release with Kubernetes ${range}, and the cluster runs ${kube.version}`,
-    testsKubernetes(best, kube.version) ? `set cilium.version in the inventory to ${best}, or ${tryIt}` : tryIt,
+    eitherOf(takeReleaseWithout(isUntested, facts, cilium), tryIt),
   )
 }
 

@@ -11,7 +11,8 @@ const architectures = ['x86_64', 'aarch64', 'arm64']
 
 export const newEnough = about('kernel-version', 'the kernel is new enough for this release of Cilium')
 
-export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
+/** @param instead how to get a release that runs on these kernels */
+export function kernelVersion(facts: Facts, { cilium }: Inventory, instead?: string): Finding[] {
   const need = linuxFor(cilium.version)
   return onEachNode(facts, 'kernel', newEnough, ({ arch }, here, { host }) => {
     if (!architectures.includes(arch))
@@ -25,13 +26,10 @@ export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
         `the kernel's version "${host.kernel}" cannot be compared`,
         `make sure that the kernel is ${need.kernel} or later`,
       )
-    const older = series.find(({ newest }) => isKernelEnough(host.kernel, newest))
     if (!isKernelEnough(host.kernel, cilium.version))
       return here.blocks(
         `the kernel is ${host.kernel}. Cilium ${cilium.version} needs ${need.kernel} or later`,
-        older
-          ? `update the kernel, or set cilium.version in the inventory to a release of ${minorOf(older.newest)}`
-          : 'update the kernel',
+        instead ? `update the kernel, or ${instead}` : 'update the kernel',
       )
     if (isAfterKnownSeries(cilium.version))
       return here.unsure(
@@ -42,12 +40,12 @@ export function kernelVersion(facts: Facts, { cilium }: Inventory): Finding[] {
   })
 }
 
-export interface BtfNeed {
+interface BtfNeed {
   version: string
   /** What this release can't load without BTF. null: nothing, with these values. */
   cause: string | null
-  /** The way out that needs no other kernel. */
-  instead: string
+  /** The way out that needs no other kernel, if there is one. */
+  instead: string | undefined
 }
 
 export const hasBtf = about('kernel-btf', 'the kernel has BTF')
@@ -60,7 +58,10 @@ export function kernelHasBtf(facts: Facts, { version, cause, instead }: BtfNeed)
     const lacks = 'the kernel was built without CONFIG_DEBUG_INFO_BTF, like that of Raspberry Pi OS'
     const other = `boot ${name} with a kernel that has /sys/kernel/btf/vmlinux, such as Ubuntu's`
     return cause
-      ? here.blocks(`${lacks}. Cilium ${version} needs BTF to load ${cause}`, `${instead}, or ${other}`)
+      ? here.blocks(
+          `${lacks}. Cilium ${version} needs BTF to load ${cause}`,
+          instead ? `${instead}, or ${other}` : other,
+        )
       : here.warns(
           `${lacks}. From ${needsBtfForSockets.first} on, Cilium needs BTF to replace kube-proxy`,
           `before you upgrade Cilium, ${other}`,

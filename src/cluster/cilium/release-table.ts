@@ -87,7 +87,7 @@ export const needsBtfForIpv6Nat = traced('>=1.19.3', { from: ['6a262777beb', '45
 /** The same for IPv4 (cilium#47718). */
 export const needsBtfForMasquerade = traced('>=1.20.0', { from: ['7f179c69431'] })
 /** The agent opens a netlink socket of every family, XFRM included, for its devices (cilium#37123). */
-export const needsXfrmForDevices = traced('<1.16.7', { until: ['ab488bde9f7', 'e7aee6618cb'] })
+export const needsXfrmForDevices = traced('<1.16.7', { until: ['ab488bde9f7', 'e7aee6618cb', '4e50ea8d683'] })
 /** The same for its neighbours. */
 export const needsXfrmForNeighbours = traced('>=1.18.0', { from: ['a0134f6e3cc'] })
 
@@ -123,6 +123,8 @@ export const alwaysKeepsSessions = traced('>=1.19.0', { from: ['b436e1dbc68'] })
 export const prefersSameNode = traced('>=1.20.0', { from: ['c2808e5656a'] })
 /** Also without DSR, a pod's own node chooses the pod behind another node's NodePort. */
 export const balancesNodePortsAtClient = traced('>=1.20.0', { from: ['ad3b432c59a'] })
+/** With `gatewayAPI`, the chart sets `socketLB.hostNamespaceOnly`, whatever the values say. */
+export const balancesPacketsForGateways = traced('>=1.20.0', { from: ['cd9a3ce2d9c'] })
 
 // Policies
 
@@ -161,8 +163,15 @@ export const widensIpBlocks = traced('>=1.18.0 <=1.19.4', {
 export const crashesOnLinux72 = traced('<=1.18.13 || >=1.19.0 <=1.19.7 || >=1.20.0 <=1.20.1', {
   until: ['67c619cb0a4', 'b73ca6e8d64', 'a4def6359a7', '9bd5853e2cf', 'da18861bb5b'],
 })
-/** cilium#48521. No release is known to have a fix, and no setting that a move can use avoids it. */
-export const skipsPolicyAfterItself = traced('>=1.19.7', { from: ['0be0d4eac1e', '1e519ec499f'] })
+/** cilium#48521. policies/release-faults.ts says what sets it off. */
+export const skipsPolicyAfterItself = traced('>=1.19.7 <1.21.0', {
+  from: ['0be0d4eac1e', '1e519ec499f'],
+  until: ['b9a846dcf7a'],
+})
+/** No policy applies to a pod with a label named `host` (cilium#48027). */
+export const takesLabelForHost = traced('<=1.18.13 || >=1.19.0 <=1.19.7 || >=1.20.0 <=1.20.1', {
+  until: ['53e68d66d1e', '5ab0927c611', '3ea19fbe238', 'ad0cf65cf95'],
+})
 
 /** Where no version is known, policies are judged as this release reads them. */
 export const assumedForPolicies = '1.18.0'

@@ -3,20 +3,14 @@
 import semver from 'semver'
 import { releases } from '../../base/releases.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { ipv6PodRange } from '../flannel/network.ts'
 import {
   crashesOnLinux72,
   type Linux,
   linuxBeforeSeries,
   minorOf,
-  needsBtfForIpv6Nat,
-  needsBtfForMasquerade,
   needsBtfForSockets,
   type Series,
-  selectsLocalClusterByDefault,
   series,
-  skipsPolicyAfterItself,
-  widensIpBlocks,
 } from './release-table.ts'
 
 export const rehearseFirst = 'test the move on a copy of your cluster first: migrate rehearse'
@@ -47,15 +41,12 @@ export interface ClusterVersions {
   kernels: readonly string[]
   /** Whether a kernel is known to have no BTF. */
   lacksBtf?: boolean
-  /** Whether pods have IPv6 addresses. */
-  hasIpv6?: boolean
 }
 
 export const versionsOf = ({ kube, nodes }: Facts): ClusterVersions => ({
   kubernetes: kube.version,
   kernels: [...new Set(Object.values(nodes).map(({ host }) => host.kernel))],
   lacksBtf: Object.values(nodes).some(({ kernel }) => kernel?.btf === false),
-  hasIpv6: ipv6PodRange({ nodes }) !== undefined,
 })
 
 /** By how many minor versions this Kubernetes is outside those that Cilium tests the series with. */
@@ -74,45 +65,25 @@ export function testsKubernetes(version: string, kubernetes: string | null): boo
 export const isLinux72 = (kernel: string): boolean => semver.satisfies(semver.coerce(kernel) ?? '', '7.2.x')
 
 /** Nearly all values replace kube-proxy sooner or later, and `migrate` changes no version. So it must run with those too. */
-function runsOn(release: string, { kernels, lacksBtf, hasIpv6 }: ClusterVersions): boolean {
-  const needsBtf = [needsBtfForSockets, needsBtfForMasquerade, ...(hasIpv6 ? [needsBtfForIpv6Nat] : [])]
-  if (lacksBtf && needsBtf.some((needs) => needs(release))) return false
+function runsOn(release: string, { kernels, lacksBtf }: ClusterVersions): boolean {
+  if (lacksBtf && needsBtfForSockets(release)) return false
   return kernels.every((kernel) => isKernelEnough(kernel, release) && !(isLinux72(kernel) && crashesOnLinux72(release)))
 }
 
-/** With the chart's default values. */
-const hasHoleInPolicies = (release: string): boolean =>
-  skipsPolicyAfterItself(release) || (widensIpBlocks(release) && selectsLocalClusterByDefault(release))
-
-/** The newest first. */
-function patchesOf({ newest }: Series): string[] {
-  const last = semver.patch(newest)
-  return Array.from({ length: last + 1 }, (_, back) => `${minorOf(newest)}.${last - back}`)
-}
-
 /**
- * The releases that run on every kernel and have no known hole in their policies.
- * The newest that Cilium tests with this Kubernetes is first, and otherwise the one that it tests with the nearest.
+ * The newest patch release of each series that runs on every kernel. An older one may lack a known fault, but it also lacks
+ * fixes of which nothing is known here. First comes the newest that Cilium tests with this Kubernetes, or else with the nearest:
+ * the CRDs of 1.20 have rules that an old Kubernetes does not know.
  */
-function fitting(cluster: ClusterVersions): string[] {
+export function fittingReleases(cluster: ClusterVersions): string[] {
   const distance = (one: Series) => distanceOf(one, cluster.kubernetes)
   return series
     .toSorted((a, b) => distance(a) - distance(b))
-    .flatMap(patchesOf)
-    .filter((release) => runsOn(release, cluster) && !hasHoleInPolicies(release))
+    .map(({ newest }) => newest)
+    .filter((release) => runsOn(release, cluster))
 }
 
 /** If none runs on every kernel, it leaves the kernels to pre-flight. */
 export function bestRelease(cluster: ClusterVersions): string {
-  return fitting(cluster)[0] ?? bestRelease({ kubernetes: cluster.kubernetes, kernels: [] })
-}
-
-/** What to take in place of `version`. A patch release is the smaller step. undefined: no known release fits. */
-export function releaseWithout(
-  isFaulty: (release: string) => boolean,
-  version: string,
-  cluster: ClusterVersions,
-): string | undefined {
-  const sound = fitting(cluster).filter((release) => !isFaulty(release))
-  return sound.find((release) => minorOf(release) === minorOf(version)) ?? sound[0]
+  return fittingReleases(cluster)[0] ?? bestRelease({ kubernetes: cluster.kubernetes, kernels: [] })
 }

@@ -2,9 +2,7 @@
 
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import type { BtfNeed } from '../cilium/kernel-checks.ts'
 import { needsBtfForIpv6Nat, needsBtfForMasquerade, needsBtfForSockets } from '../cilium/release-table.ts'
-import { bestRelease, versionsOf } from '../cilium/releases.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { isOn, type Values, withValue } from './paths.ts'
@@ -22,11 +20,9 @@ export function btfNeededFor(version: string, values: Values): string | null {
 }
 
 /** Of the release that a move installs, with the values at the end. */
-export function btfNeed(facts: Facts, cilium: CiliumSettings): BtfNeed {
-  const { version } = cilium
+export function btfNeededAtEnd(facts: Facts, cilium: CiliumSettings): string | null {
   let values = valuesAsked(cilium)
   if (cilium.kubeProxyReplacement || !kubeProxyRuns(facts)) values = withValue(values, 'kubeProxyReplacement', true)
   if (ipv6PodRange(facts)) values = withValue(values, 'ipv6.enabled', true)
-  const other = bestRelease({ ...versionsOf(facts), hasIpv6: isOn(values, 'ipv6.enabled') })
-  return { version, cause: btfNeededFor(version, values), instead: `set cilium.version in the inventory to ${other}` }
+  return btfNeededFor(cilium.version, values)
 }

@@ -19,14 +19,12 @@ export interface ClusterNode {
   labels: Readonly<Record<string, string>>
   kubernetes?: string
   kernel?: string
-  /** Whether its pods get IPv6 addresses. */
-  hasIpv6?: true
 }
 
 /** K3s puts these labels on its servers. */
 const serverLabels = ['node-role.kubernetes.io/control-plane', 'node-role.kubernetes.io/master']
 
-export function clusterNode({ metadata, spec, status }: z.infer<typeof kubeNode>): ClusterNode {
+export function clusterNode({ metadata, status }: z.infer<typeof kubeNode>): ClusterNode {
   const internalFirst = status.addresses.toSorted(
     (a, b) => Number(b.type === 'InternalIP') - Number(a.type === 'InternalIP'),
   )
@@ -38,7 +36,6 @@ export function clusterNode({ metadata, spec, status }: z.infer<typeof kubeNode>
     ready: status.conditions.some((one) => one.type === 'Ready' && one.status === 'True'),
     labels: metadata.labels,
     kubernetes: status.nodeInfo.kubeletVersion,
-    ...(spec.podCIDRs.some((range) => range.includes(':')) && { hasIpv6: true }),
     ...(status.nodeInfo.kernelVersion ? { kernel: status.nodeInfo.kernelVersion } : {}),
   }
 }
@@ -70,7 +67,7 @@ export function draftInventory(
   clusterName: string,
   nodes: readonly ClusterNode[],
   hosts: readonly Host[],
-  releaseFor: (cluster: { kubernetes: string | null; kernels: readonly string[]; hasIpv6: boolean }) => string,
+  releaseFor: (cluster: { kubernetes: string | null; kernels: readonly string[] }) => string,
 ): Draft {
   const serversFirst = nodes.toSorted(
     (a, b) => b.role.localeCompare(a.role) || a.name.localeCompare(b.name, 'en', { numeric: true }),
@@ -93,7 +90,7 @@ export function draftInventory(
       }
     }),
     cilium: {
-      version: releaseFor({ kubernetes, kernels, hasIpv6: nodes.some((node) => node.hasIpv6) }),
+      version: releaseFor({ kubernetes, kernels }),
       podCidr: 'keep',
     },
   }

@@ -1,7 +1,5 @@
 /** Judges what was tried of the release of Cilium. Pure. */
 
-import { faultAfterItself } from '../../cluster/policies/release-faults.ts'
-import { policySkippedOnce } from '../../cluster/values/known-faults.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { Facts, NodeFacts } from '../../model/facts/facts.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
@@ -94,7 +92,6 @@ function nodeKnown(node: NodeFacts): Finding | null {
 /** One node is enough, because all run the same programs. */
 function policiesHold(nodes: readonly NodeFacts[], { kube }: Facts): Finding | null {
   const here = handoverDryRun
-  const dropping = nodes.filter((node) => results(node, 'forbidden').includes('dropped'))
   const open = nodes.find((node) => results(node, 'forbidden').includes('passed'))
   const probesFollow =
     'nothing to do: the switch to Cilium tests forbidden connections, and returns to flannel if one succeeds'
@@ -103,21 +100,10 @@ function policiesHold(nodes: readonly NodeFacts[], { kube }: Facts): Finding | n
       .on(open.name)
       .harms(['policy-not-enforced'], 'in a dry run, a packet passed that NetworkPolicies forbid', otherRelease)
   if (kube.policies.length === 0) return null
-  const tried = dropping.filter((node) => results(node, 'to-itself').includes('passed'))
-  if (tried.some((node) => results(node, 'after-itself').includes('passed')))
-    return here.harms(
-      [policySkippedOnce],
-      `In a dry run, a forbidden packet passed. ${faultAfterItself.what}`,
-      faultAfterItself.fix,
-    )
-  if (tried.length > 0)
-    return here.fine(
-      'policies dropped the forbidden packets in a dry run, also after a pod had connected to itself through a Service',
-    )
+  if (nodes.some((node) => results(node, 'forbidden').includes('dropped')))
+    return here.fine('policies dropped the forbidden packets in a dry run')
   return here.unsure(
-    dropping.length > 0
-      ? 'policies dropped the forbidden packets in a dry run. The case of a pod that has connected to itself was not tested: that needs a pod that a policy protects, and that is the only pod of a Service'
-      : 'not tested: the test needs two pods on one node whose connection a policy forbids, and eBPF programs that support a dry run',
+    'not tested: the test needs two pods on one node whose connection a policy forbids, and eBPF programs that support a dry run',
     probesFollow,
   )
 }

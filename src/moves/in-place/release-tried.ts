@@ -20,8 +20,8 @@ async function tryOn(world: World, node: string, task: TaskContext): Promise<voi
   const range = nodes.find(({ name }) => name === node)?.podCidr
   if (!range) throw new FailedError(`Kubernetes knows no pod range of ${node}`, { host: node })
   // Below the ports that clients get.
-  const firstPort = 10_000 + (Math.floor(world.clock.nowMs() / 100) % 20_000)
-  const packets = dryPackets(facts, node, routerOf(range), firstPort)
+  const port = 10_000 + (Math.floor(world.clock.nowMs() / 100) % 20_000)
+  const packets = dryPackets(facts, node, routerOf(range), port)
   const apiService = `${api?.clusterIp}:${api?.ports[0]?.port}`
   await tell(world, node, 'try-release', { apiService, packets }, task.remainingMs())
 }

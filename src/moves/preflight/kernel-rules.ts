@@ -1,8 +1,9 @@
 /** What Cilium needs of the nodes' kernels, and what it changes there. */
+import { takeReleaseWithout } from '../../changes/release/other-release.ts'
 import { hasBtf, kernelHasBtf, kernelVersion, newEnough } from '../../cluster/cilium/kernel-checks.ts'
 import { ipv6StaysOff, staysOff } from '../../cluster/firewall/ipv6-off.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
-import { btfNeed } from '../../cluster/values/btf.ts'
+import { btfNeededAtEnd } from '../../cluster/values/btf.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import { bpfMounted, hasBpfMount, hasOptions, kernelOptions, rpFilter, sparesPackets } from './kernel-checks.ts'
 
@@ -16,12 +17,17 @@ export const kernelsFit: Rule = {
   step: 'kernels-fit',
   reads: ['unit', 'k3s', 'host', 'kernel', 'kube'],
   onlyAtStart: true,
-  find: (now, { inventory }) => [
-    ...kernelVersion(now, inventory),
-    ...kernelOptions(now, backendOf(now) !== 'host-gw'),
-    ...kernelHasBtf(now, btfNeed(now, inventory.cilium)),
-    ...bpfMounted(now),
-  ],
+  find(now, { inventory }) {
+    const { cilium } = inventory
+    // Every release that it names runs on these kernels.
+    const instead = takeReleaseWithout((release) => release === cilium.version, now, cilium)
+    return [
+      ...kernelVersion(now, inventory, instead),
+      ...kernelOptions(now, backendOf(now) !== 'host-gw'),
+      ...kernelHasBtf(now, { version: cilium.version, cause: btfNeededAtEnd(now, cilium), instead }),
+      ...bpfMounted(now),
+    ]
+  },
   reason:
     "If Cilium's agent can't load its eBPF programs, no pod starts on its node. Without `/sys/fs/bpf` on the host, the agent's maps end with its pod, and a restart can cut the node off.",
   remedy: 'Boot a kernel that fits, install its modules, or choose [an older release of Cilium](../versions.md).',

@@ -1,6 +1,7 @@
 /** What Cilium changes at the external addresses of Services, mostly with externalTrafficPolicy: Local: docs/traffic.md. Pure. */
 
 import { podsBehind, type Service } from '../../access/kube/services.ts'
+import { eitherOf, takeReleaseWithout } from '../../changes/release/other-release.ts'
 import { asBeforeMove } from '../../cluster/cilium/before-move.ts'
 import { servesBalancersBesideKubeProxy, tellsHostPortFromBalancer } from '../../cluster/cilium/release-table.ts'
 import { backendOf } from '../../cluster/flannel/network.ts'
@@ -10,7 +11,6 @@ import { isOfServiceLb } from '../../cluster/pods/turns.ts'
 import { callsNodePortOf, callsPortOfNode, policiesRefusingCallers } from '../../cluster/policies/node-port-calls.ts'
 import { guardedPorts } from '../../cluster/policies/node-ports.ts'
 import { admitsByAddress, admitsOnlyAs, outsideClientsOf } from '../../cluster/policies/outside-clients.ts'
-import { takeReleaseWithout } from '../../cluster/values/known-faults.ts'
 import { servicesAtNodes } from '../../cluster/values/node-addresses.ts'
 import type { Finding } from '../../engine/model.ts'
 import type { CiliumSettings } from '../../inventory/schema.ts'
@@ -71,7 +71,10 @@ export function localAddressesReached(facts: Facts, cilium: CiliumSettings): Fin
       hasFault ? balanced : [],
       (names) =>
         `with Cilium ${cilium.version} beside kube-proxy, ${announcements['local-addresses']} (load balancer addresses, cilium#47204): ${names}. Single sign-on and cert-manager's self-check call such addresses`,
-      `run a pod of each of these Services on every node, or ${takeReleaseWithout(servesBalancersBesideKubeProxy, facts, cilium)}`,
+      eitherOf(
+        'run a pod of each of these Services on every node',
+        takeReleaseWithout(servesBalancersBesideKubeProxy, facts, cilium),
+      ),
     ),
     ...harm(
       local.filter(({ externalIps }) => externalIps !== undefined),
@@ -230,6 +233,9 @@ export const localServicesReached: Rule = {
   remedy: "Let pods use the Service's own name, or run a pod of it on every node.",
   restsOn: { report: 'cilium#47204' },
   examples: [
-    { fires: { 'kube.services.5.localOnly': true, 'kube.pods.13.node': 's1' }, remedy: { 'kube.pods.13.node': 'a1' } },
+    {
+      fires: { 'inventory.cilium.version': '1.19.6', 'kube.services.5.localOnly': true, 'kube.pods.13.node': 's1' },
+      remedy: { 'kube.pods.13.node': 'a1' },
+    },
   ],
 }

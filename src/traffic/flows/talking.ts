@@ -2,6 +2,7 @@
 
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { flowNameOf } from '../../cluster/pods/workload.ts'
+import { mayOpenItself } from '../../cluster/policies/release-faults.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { type Path, pair, uniquePairs } from '../probes/pairs.ts'
 import { listenersOf, sourcesOf } from '../probes/representatives.ts'
@@ -16,7 +17,9 @@ export function talkingPairs(facts: Facts): Path[] {
   const pairs = (facts.flows?.flows ?? []).flatMap(({ client, server, protocol, port, answered, service }) => {
     const [from, to] = [sources.get(client.name)?.[0], servers.get(server.name)?.[0]]
     if (!answered || protocol !== 'tcp' || from === undefined || to?.ports[0] !== port) return []
-    const front = services.get(service ?? '')?.ports.find((one) => one.protocol === 'TCP')
+    const called = services.get(service ?? '')
+    if (mayOpenItself(facts.kube, from, called)) return []
+    const front = called?.ports.find((one) => one.protocol === 'TCP')
     return front
       ? pair(namespacedName(from), `service:${service}`, front.port)
       : pair(namespacedName(from), namespacedName(to), port)

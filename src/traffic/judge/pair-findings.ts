@@ -1,7 +1,6 @@
 /** The findings about the pairs of pods, Services and DNS that a run records. Pure. */
 
-import { faultAfterItself } from '../../cluster/policies/release-faults.ts'
-import { policySkippedOnce } from '../../cluster/values/known-faults.ts'
+import { faultAfterItself, policySkippedOnce } from '../../cluster/policies/release-faults.ts'
 import type { Finding } from '../../engine/model.ts'
 import { about, firstFew } from '../../model/steps/finding.ts'
 import { type Path, pairText } from '../probes/pairs.ts'

@@ -5,13 +5,14 @@ import type { KubePod } from '../../access/kube/facts.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
 import { serversOf } from '../../cluster/k3s/flag-checks.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
+import { mayOpenItself } from '../../cluster/policies/release-faults.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { askExtension, readExtensions } from './api-extensions.ts'
 import { chooseExposedPorts, type ExposedPort, exposedPortsOf, isClosedToOthers } from './exposed-ports.ts'
 import type { TrafficPath } from './facts.ts'
 import { tryIngresses } from './ingresses.ts'
 import { nextNode, peersOf } from './node-paths.ts'
-import { type Pair, pair, uniquePairs } from './pairs.ts'
+import { type Pair, pair, podOf, uniquePairs } from './pairs.ts'
 import { pickVaried } from './pick.ts'
 import { measureRepeatedly } from './reachability.ts'
 import { listenersOf, podOfEachNode, sourcesOf } from './representatives.ts'
@@ -92,17 +93,24 @@ export function chooseTrafficPaths(facts: Facts, recorded: readonly TrafficPath[
       }),
     ]
   })
+  const services = new Map(facts.kube.services.map((one) => [namespacedName(one), one]))
+  const opensItself = (pod: KubePod | undefined, { service = '' }: Behind) =>
+    pod !== undefined && mayOpenItself(facts.kube, pod, services.get(service))
   const entering = chooseExposedPorts(facts).flatMap((exposed) => {
     const { kind, what, to, port, localPods = [] } = exposed
     // A pod that reaches itself takes another path than its neighbours.
-    const others = localPods.length === 0 ? [] : sourcesOf(facts).filter((pod) => !localPods.includes(pod))
-    const clients = podOfEachNode(facts, others, 'Egress')
+    const fits = (pod: KubePod) => !localPods.includes(pod) && !opensItself(pod, exposed)
+    const clients = [...sources.values()].every(fits)
+      ? sources
+      : podOfEachNode(facts, sourcesOf(facts).filter(fits), 'Egress')
     return nodesThatTry(exposed, names).flatMap((name) => [
       ...pathsFrom(name, 'host')(kind, what, to, port, exposed),
       ...pathsFrom(name, clients.get(name) ?? sources.get(name))(kind, what, to, port, exposed),
     ])
   })
-  const all = [...between, ...entering, ...stillThere(facts, recorded)]
+  const all = [...between, ...entering, ...stillThere(facts, recorded)].filter(
+    (one) => one.service === undefined || !opensItself(podOf(facts, one.from), one),
+  )
   return [...new Map(all.map((one) => [keyOf({ ...one, kind: one.pathKind }), one])).values()]
 }
 

@@ -2,12 +2,12 @@ import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { releaseChange } from '../../../src/changes/release/release-change.ts'
 import { bestRelease } from '../../../src/cluster/cilium/releases.ts'
-import { knownFaults } from '../../../src/cluster/values/known-faults.ts'
 import { nodesSparedNow, whyNodesCutOff } from '../../../src/cluster/values/node-addresses.ts'
 import { ciliumValues } from '../../../src/cluster/values/values.ts'
-import { CLUSTER } from '../../../src/engine/model.ts'
+import { CLUSTER, isBlocking } from '../../../src/engine/model.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
 import { switched } from '../../../src/moves/in-place/switched.ts'
+import { knownFaults } from '../../../src/moves/preflight/cilium-faults.ts'
 import { nodesReachableSteps } from '../../../src/moves/stages/nodes-reachable.ts'
 import { trialFacts } from '../../support/kept-facts.ts'
 import { someFacts, someInventory } from '../../support/some-facts.ts'
@@ -20,7 +20,7 @@ function withLoadBalancer(address = '192.168.77.11', facts = someFacts()): Facts
 
 const cilium = (more: object = {}) => ({ ...someInventory.cilium, version: '1.19.4', ...more })
 const notFine = (facts: Facts, more?: object) =>
-  knownFaults(facts, cilium(more)).filter(({ level }) => level !== 'fine')
+  knownFaults(facts, cilium(more)).filter(({ level, kind }) => level !== 'fine' && kind !== 'note')
 const ipam = (facts: Facts, more?: object) =>
   ciliumValues({ ...someInventory, cilium: cilium(more) }, facts, 'beside').defaultLBServiceIPAM
 
@@ -124,52 +124,37 @@ test('a crash that is only reported warns, and names the nodes', () => {
     { level: 'warns', detail: expect.stringContaining('a1 (7.2.5-1-default)') },
   ])
   expect(notFine(facts, { version: '1.19.11' })).toEqual([])
-  expect(notFine(facts, { version: '1.19.6' })).toMatchObject([{ fix: expect.stringMatching(/ to 1\.18\.18$/) }])
+  expect(notFine(facts, { version: '1.19.6' })).toMatchObject([{ fix: expect.stringMatching(/ to 1\.19\.12,/) }])
   Object.assign(facts.nodes.a1?.host ?? {}, { kernel: '7.3.0' })
   expect(notFine(facts, { version: '1.19.6' })).toEqual([])
 })
 
 test.each([
-  ['v1.34.10+k3s1', '6.8.0-45-generic', '1.19.6'],
-  ['v1.36.3+k3s1', '7.2.0', '1.18.18'],
-  ['v1.37.4+k3s1', '7.3.0', '1.19.6'],
-  ['v1.37.1+k3s1', '6.12.0', '1.19.6'],
+  ['v1.34.10+k3s1', '6.8.0-45-generic', '1.20.6'],
+  ['v1.36.3+k3s1', '7.2.0', '1.20.6'],
+  ['v1.37.4+k3s1', '7.3.0', '1.20.6'],
+  ['v1.32.9+k3s1', '6.12.0', '1.19.12'],
   ['v1.31.4+k3s1', '6.12.0', '1.18.18'],
   ['v1.32.9+k3s1', '5.4.0-200-generic', '1.17.18'],
-  ['v1.33.1+k3s1', '4.18.0-553.16.1.el8_10.x86_64', '1.19.6'],
+  ['v1.33.1+k3s1', '4.18.0-553.16.1.el8_10.x86_64', '1.20.6'],
   ['v1.27.16+k3s1', '6.1.0', '1.16.19'],
 ])('K3s %s on Linux %s takes Cilium %s', (kubernetes, kernel, release) => {
   expect(bestRelease({ kubernetes, kernels: ['6.1.0', kernel] })).toBe(release)
 })
 
-test('a kernel without BTF gets the newest release that runs on it', () => {
-  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: ['6.12.0'], lacksBtf: true })).toBe('1.19.6')
-  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: [], lacksBtf: true, hasIpv6: true })).toBe('1.18.18')
+test('a kernel without BTF gets the newest series that runs on it, and no older patch of a later one', () => {
+  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: ['6.12.0'], lacksBtf: true })).toBe('1.18.18')
 })
 
-test('a kernel that is too old for every release gets none with a hole in its policies', () => {
-  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: ['4.14.0'] })).toBe('1.19.6')
+test('a kernel that is too old for every release is left to pre-flight', () => {
+  expect(bestRelease({ kubernetes: 'v1.36.3+k3s1', kernels: ['4.14.0'] })).toBe('1.20.6')
 })
-
-test.each(['1.19.7', '1.19.12', '1.20.0', '1.20.6', '1.21.0'])(
-  'the hole in the policies of %s blocks, and the advice names a release without it',
-  (version) => {
-    const facts = someFacts()
-    expect(notFine(facts, { version })).toEqual([])
-    const spec = policySpecSchema.parse({ ingress: [{ from: [{ ipBlock: { cidr: '192.0.2.0/24' } }] }] })
-    Object.assign(facts.kube, { version: 'v1.37.4+k3s1', policies: [{ namespace: 'web', name: 'db', spec }] })
-    expect(notFine(facts, { version })).toMatchObject([
-      { level: 'blocks', accept: ['policy-skipped-once'], fix: expect.stringMatching(/ to 1\.19\.6$/) },
-    ])
-    expect(notFine(facts, { version: '1.19.6' })).toEqual([])
-  },
-)
 
 test('if no release fits the kernels, the advice names none', () => {
   const facts = someFacts()
   Object.assign(facts.nodes.s1?.host ?? {}, { kernel: '5.4.0' })
   Object.assign(facts.nodes.a1?.host ?? {}, { kernel: '7.2.5' })
-  expect(notFine(facts, { version: '1.17.18' })).toMatchObject([{ fix: expect.stringMatching(/^update the oldest/) }])
+  expect(notFine(facts, { version: '1.17.18' })).toMatchObject([{ fix: 'boot those nodes with another kernel' }])
 })
 
 test('a fault names each way around it, and each of them helps', () => {
@@ -177,9 +162,9 @@ test('a fault names each way around it, and each of them helps', () => {
   const spec = policySpecSchema.parse({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.0.0.0/8' } }] }] })
   facts.kube.policies.push({ namespace: 'shop', name: 'lan', spec })
   const [{ level, fix = '' }] = notFine(facts)
-  const [, version] = /to (1\.19\.\d+)\. Or write clustermesh.policyDefaultLocalCluster: false/.exec(fix) ?? []
+  const [, version] = /to (1\.19\.\d+), or write clustermesh.policyDefaultLocalCluster: false/.exec(fix) ?? []
   expect([level, version]).toEqual(['blocks', expect.any(String)])
-  expect(notFine(facts, { version })).toEqual([])
+  expect(notFine(facts, { version }).filter(isBlocking)).toEqual([])
   expect(notFine(facts, { values: { clustermesh: { policyDefaultLocalCluster: false } } })).toEqual([])
 })
 

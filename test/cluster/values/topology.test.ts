@@ -49,7 +49,7 @@ test('the default move keeps the hints, and nothing blocks it', async () => {
 
 test('PreferSameNode blocks the move before Cilium 1.20', async () => {
   const spoil = ({ kube }) => void kube.services.push(read({}, { trafficDistribution: 'PreferSameNode' }))
-  const { findings } = await homePlan(undefined, [], { spoil })
+  const { findings } = await homePlan(undefined, [], { spoil, cilium: { version: '1.19.12' } })
   expect(findings.filter(isBlocking).map(({ accept }) => accept)).toEqual([['distribution-ends:shop/near']])
   const facts = someFacts()
   spoil(facts)

@@ -17,8 +17,6 @@ const fits = {
   filters: ['first'],
   forbidden: ['dropped'],
   'from-node': ['passed'],
-  'to-itself': ['passed', 'passed'],
-  'after-itself': ['dropped', 'dropped'],
 }
 
 function notFine(tried: object | undefined) {
@@ -39,8 +37,6 @@ test.each([
   [{ filters: ['unread'] }, true, "no pod's interface"],
   [{ 'from-node': ['dropped'] }, true, "the pod's own node"],
   [{ forbidden: ['passed'] }, true, 'a packet passed that NetworkPolicies forbid'],
-  [{ 'after-itself': ['dropped', 'passed'] }, true, 'This release of Cilium has a fault'],
-  [{ 'to-itself': ['dropped'] }, false, 'a pod that has connected to itself was not tested'],
   [{ forbidden: [] }, false, 'not tested'],
   [undefined, false, 'an earlier release of migrate'],
 ])('%j stops the run: %s', (tried, stops, said) => {
@@ -60,13 +56,13 @@ test.each([
   expect(roomForFlannel(facts)[0].level).toBe(level)
 })
 
-test('each forbidden packet that follows one to itself is of a new connection', () => {
+test('the dry run tries a forbidden packet, and lets no pod call its own Service', () => {
   const facts = trialFacts()
   const [first, second] = facts.kube.pods
   Object.assign(first, { labels: { n: '0' }, ip: '10.42.0.5' })
   Object.assign(second, { labels: { n: '1' }, ip: '10.42.0.6', node: first.node })
   const ports = [{ protocol: 'TCP', port: 80, targetPort: 8080 }]
-  facts.kube.services = [{ namespace: 'shop', name: 'own', clusterIp: '10.43.0.9', selector: { n: '0' }, ports }]
+  facts.kube.services = [{ namespace: 'shop', name: 'own', clusterIp: '10.43.0.9', selector: { n: '1' }, ports }]
   const packets = () =>
     dryPackets(facts, first.node, '10.42.0.1', 20_000).map(({ name, by = 'node', frame }) => {
       const bytes = Buffer.from(frame, 'base64')
@@ -75,13 +71,10 @@ test('each forbidden packet that follows one to itself is of a new connection', 
   facts.kube.policies = []
   expect(packets()).toEqual([])
   facts.kube.policies = [closing({ n: '1' })]
-  // Each pod's programs have a buffer of their own, so another pod's call would show nothing.
-  expect(packets().join()).not.toContain('itself')
-  facts.kube.services[0].selector = { n: '1' }
-  expect(packets()).toContain('to-itself 10.42.0.6:20001 10.43.0.9')
-  expect(packets().filter((one) => /^(forbidden|after-itself)/.test(one))).toEqual([
+  expect(packets()).toEqual([
+    '- node:20000 10.42.0.6',
+    'from-node node:20000 10.42.0.6',
     'forbidden 10.42.0.5:20000 10.42.0.6',
-    ...[4, 5, 6].map((last) => `after-itself 10.42.0.5:2000${last} 10.42.0.6`),
   ])
 })
 

@@ -64,7 +64,7 @@ describe('NetworkPolicies', () => {
     const found = policiesEnforced([tried('pay/cli', 'shop/web', false, ['half-open'])], 0)
     expect(found.map(({ level }) => level)).toEqual(['fine', 'blocks'])
     expect(found[1].accept).toEqual(['policy-skipped-once'])
-    expect(found[1].fix).toContain('cilium#48521')
+    expect(found[1].detail).toContain('cilium#48521')
   })
 
   test('warn if kube-router allowed a pair that Cilium denies', () => {
