@@ -11,7 +11,7 @@ on:
         default: v1.34
       cilium:
         type: string
-        default: 1.19.4
+        default: 1.20.6
 
 permissions:
   contents: read
