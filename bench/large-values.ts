@@ -7,6 +7,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { parseYaml, yamlText } from '../src/base/yaml-text.ts'
+import { enforcesClusterPoliciesByDefault } from '../src/cluster/cilium/release-table.ts'
 import { differences, type Values } from '../src/cluster/values/paths.ts'
 import { mergeValues } from '../src/cluster/values/values.ts'
 import { parseFacts } from '../src/collect/schema.ts'
@@ -24,7 +25,13 @@ const home = loadInventory('examples/home/inventory.yaml', { checkFiles: false }
 const saved = parseFacts(JSON.parse(readFileSync('examples/home/facts.json', 'utf8')), 'facts.json', '')
 const version = String(inChart('Chart.yaml').version)
 
-const edits = { kubeProxyReplacement: true, bpf: { masquerade: true }, hubble: { relay: { enabled: true } } }
+const edits = {
+  kubeProxyReplacement: true,
+  bpf: { masquerade: true },
+  hubble: { relay: { enabled: true } },
+  // From 1.21 on, the whole file says true, and so asks for a feature that the edits alone leave off.
+  ...(enforcesClusterPoliciesByDefault(version) && { k8sClusterNetworkPolicy: { enabled: false } }),
+}
 const whole = mergeValues(inChart('values.yaml'), edits)
 const withLabels = (count: number): Values =>
   mergeValues(whole, { podLabels: Object.fromEntries(Array.from({ length: count }, (_, at) => [`label${at}`, 'a'])) })

@@ -11,7 +11,7 @@ export const releaseTable = (): string =>
     series
       .toReversed()
       .map(({ newest, kubernetes: [first, last], linux, gatewayApi }) => [
-        minorOf(newest),
+        `${minorOf(newest)}${newest.includes('-') ? ' (pre-release)' : ''}`,
         `1.${first} to 1.${last}`,
         linuxText(linux),
         gatewayApi.release,

@@ -10,7 +10,7 @@ import { ChartError } from './values.ts'
 
 /** Newest chart that `helm repo` would offer without a version. */
 const defaultVersion = '1.17.6'
-const knownVersions = '>=1.16.0 <1.21.0'
+const knownVersions = '>=1.16.0 <1.22.0'
 
 /** `--set a.b=c` and `--set-string a.b=c` among the job's arguments. */
 export function valuesFromArguments(argv: readonly string[]): Values {

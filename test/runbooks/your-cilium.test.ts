@@ -173,6 +173,7 @@ test('beside kube-proxy, portmap stays under the name that running pods have', (
     'ipam.mode',
     'tunnelPort',
     'defaultLBServiceIPAM',
+    'bpf.masquerade',
     'cni.chainingMode',
     'cni.configMap',
     'extraConfig.cni-config',

@@ -5,6 +5,7 @@
  */
 
 import {
+  masqueradesInBpfByDefault,
   masqueradesOnlyWithNodePorts,
   refusesBigTcpInTunnel,
   refusesModeAnnotationWithHybrid,
@@ -93,10 +94,12 @@ export function agentProblems(values: Values, version: string): Problem[] {
 
   // Masquerading
   if (masqueradesOnlyWithNodePorts(version)) needs('bpf.masquerade', hasNodePorts, withReplacement, daemon)
-  needs('bpf.masquerade', masquerades, 'enableIPv4Masquerade: true', daemon)
-  if (on('bpf.masquerade') && isSet('egressMasqueradeInterfaces')) {
-    const instead = 'remove egressMasqueradeInterfaces. eBPF masquerading uses the interfaces under devices'
-    exits('egressMasqueradeInterfaces', 'must be absent with bpf.masquerade', instead, daemon)
+  if (!masqueradesInBpfByDefault(version)) {
+    needs('bpf.masquerade', masquerades, 'enableIPv4Masquerade: true', daemon)
+    if (on('bpf.masquerade') && isSet('egressMasqueradeInterfaces')) {
+      const instead = 'remove egressMasqueradeInterfaces. eBPF masquerading uses the interfaces under devices'
+      exits('egressMasqueradeInterfaces', 'must be absent with bpf.masquerade', instead, daemon)
+    }
   }
   needs('ipMasqAgent.enabled', on('bpf.masquerade'), withMasquerade, daemon)
   needs('egressGateway.enabled', on('bpf.masquerade'), withMasquerade, 'pkg/egressgateway/manager.go')

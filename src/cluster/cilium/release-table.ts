@@ -23,7 +23,7 @@ interface GatewayApi {
 
 /** A minor release. Each source is a file of that release of github.com/cilium/cilium. */
 export interface Series {
-  /** The newest patch release that is known here. */
+  /** The newest patch release that is known here. A series that has only a pre-release is checked, but never advised. */
   newest: string
   /** Minor versions of Kubernetes 1 that Cilium tests it with: Documentation/network/kubernetes/compatibility.rst */
   kubernetes: readonly [first: number, last: number]
@@ -37,19 +37,15 @@ const linux54: Linux = { kernel: '5.4.0', rhel: { release: '8.6', build: 372 } }
 
 const routes = { gatewayclasses: 'v1', gateways: 'v1', httproutes: 'v1', grpcroutes: 'v1' }
 const withAlphaTls = { required: { ...routes, referencegrants: 'v1beta1' }, optional: { tlsroutes: 'v1alpha2' } }
+const allInV1 = {
+  required: { ...routes, referencegrants: 'v1', tlsroutes: 'v1', backendtlspolicies: 'v1' },
+  optional: { listenersets: 'v1', tcproutes: 'v1', udproutes: 'v1' },
+}
 
 /** The newest first. `migrate init` chooses among these. */
 export const series: readonly [Series, ...Series[]] = [
-  {
-    newest: '1.20.6',
-    kubernetes: [33, 36],
-    linux: linux510,
-    gatewayApi: {
-      release: 'v1.6.1',
-      required: { ...routes, referencegrants: 'v1', tlsroutes: 'v1', backendtlspolicies: 'v1' },
-      optional: { listenersets: 'v1', tcproutes: 'v1', udproutes: 'v1' },
-    },
-  },
+  { newest: '1.21.0-pre.5', kubernetes: [34, 37], linux: linux510, gatewayApi: { release: 'v1.6.3', ...allInV1 } },
+  { newest: '1.20.6', kubernetes: [33, 36], linux: linux510, gatewayApi: { release: 'v1.6.1', ...allInV1 } },
   {
     newest: '1.19.12',
     kubernetes: [32, 35],
@@ -86,6 +82,8 @@ export const needsBtfForSockets = traced('~1.19.8 || >=1.20.2', {
 export const needsBtfForIpv6Nat = traced('>=1.19.3', { from: ['6a262777beb', '458205eaeda'] })
 /** The same for IPv4 (cilium#47718). */
 export const needsBtfForMasquerade = traced('>=1.20.0', { from: ['7f179c69431'] })
+/** The agent exits without BTF, whatever its values (cilium#45224). */
+export const needsBtfToStart = traced('>=1.21.0', { from: ['36d88648cab'] })
 /** The agent opens a netlink socket of every family, XFRM included, for its devices (cilium#37123). */
 export const needsXfrmForDevices = traced('<1.16.7', { until: ['ab488bde9f7', 'e7aee6618cb', '4e50ea8d683'] })
 /** The same for its neighbours. */
@@ -99,6 +97,14 @@ export const runsEnvoyInAgentByDefault = traced('<1.16.0', { until: ['471f19a165
 export const ignoresApiServerUrls = traced('<1.18.0', { until: ['b91e17fb32f'] })
 /** CiliumLoadBalancerIPPool exists only as v2alpha1. */
 export const hasOnlyAlphaPools = traced('<1.18.0', { until: ['791e41224c3'] })
+/** `bpf.masquerade` is on by default, and the agent no longer exits for values that don't go with it. */
+export const masqueradesInBpfByDefault = traced('>=1.21.0', { from: ['e2fd1459e44', 'c94bb1e1354'] })
+/** `bpf.hostLegacyRouting` is on by default. */
+export const routesInKernelByDefault = traced('>=1.21.0', { from: ['ba234d52670', 'e92e788718d'] })
+/** `k8sClusterNetworkPolicy.enabled` is on by default, and the operator installs the CRD. */
+export const enforcesClusterPoliciesByDefault = traced('>=1.21.0', { from: ['c7dc948416e'] })
+/** `cni.checkHostPortConflict`: without kube-proxy, a pod does not start if the node uses its host port. */
+export const refusesUsedHostPorts = traced('>=1.21.0', { from: ['923b64c62a9'] })
 
 // Which values the agent takes. chart/agent-rules.ts has the rules, and their sources.
 

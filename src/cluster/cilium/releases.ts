@@ -80,7 +80,7 @@ export function fittingReleases(cluster: ClusterVersions): string[] {
   return series
     .toSorted((a, b) => distance(a) - distance(b))
     .map(({ newest }) => newest)
-    .filter((release) => runsOn(release, cluster))
+    .filter((release) => semver.prerelease(release) === null && runsOn(release, cluster))
 }
 
 /** If none runs on every kernel, it leaves the kernels to pre-flight. */

@@ -3,8 +3,14 @@
  * keys, so each flag that they judge is read back as its key.
  */
 
+import type { Trait } from '../../base/releases.ts'
 import { isMark } from '../../model/facts/secrets.ts'
-import { ignoresApiServerUrls, runsEnvoyInAgentByDefault } from '../cilium/release-table.ts'
+import {
+  ignoresApiServerUrls,
+  masqueradesInBpfByDefault,
+  routesInKernelByDefault,
+  runsEnvoyInAgentByDefault,
+} from '../cilium/release-table.ts'
 import { wordsAt } from './devices.ts'
 import { isOn, isSameValue, type Values, withValue } from './paths.ts'
 import { valueAt } from './value-checks.ts'
@@ -12,7 +18,7 @@ import { valueAt } from './value-checks.ts'
 /** By the flag's name. */
 export type Flags = Record<string, string>
 
-/** As the chart's cilium-configmap.yaml and its DaemonSet write them, from 1.16 to 1.20. */
+/** As the chart's cilium-configmap.yaml and its DaemonSet write them, from 1.16 to 1.21. */
 const keyOfFlag: Readonly<Flags> = {
   KUBERNETES_SERVICE_HOST: 'k8sServiceHost',
   KUBERNETES_SERVICE_PORT: 'k8sServicePort',
@@ -97,9 +103,13 @@ export function flagsExpected(values: Values, version: string): Flags {
   const hasEnvoyPods =
     String(values.l7Proxy) !== 'false' &&
     (valueAt(values, 'envoy.enabled') ?? !runsEnvoyInAgentByDefault(String(values.upgradeCompatibility)))
+  const isNewDefault = (has: Trait, path: string) =>
+    has(version) && has(String(values.upgradeCompatibility || version)) && (valueAt(values, path) ?? null) === null
   const ofChart = {
     'external-envoy-proxy': hasEnvoyPods,
     ...(ignoresApiServerUrls(version) && { 'k8s-api-server-urls': '' }),
+    ...(isNewDefault(masqueradesInBpfByDefault, 'bpf.masquerade') && { 'enable-bpf-masquerade': true }),
+    ...(isNewDefault(routesInKernelByDefault, 'bpf.hostLegacyRouting') && { 'enable-host-legacy-routing': true }),
     ...(isChained && {
       'install-no-conntrack-iptables-rules': false,
       'enable-host-legacy-routing': valueAt(values, 'bpf.hostLegacyRouting') ?? true,

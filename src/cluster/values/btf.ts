@@ -2,7 +2,12 @@
 
 import type { CiliumSettings } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { needsBtfForIpv6Nat, needsBtfForMasquerade, needsBtfForSockets } from '../cilium/release-table.ts'
+import {
+  needsBtfForIpv6Nat,
+  needsBtfForMasquerade,
+  needsBtfForSockets,
+  needsBtfToStart,
+} from '../cilium/release-table.ts'
 import { ipv6PodRange } from '../flannel/network.ts'
 import { kubeProxyRuns } from '../k3s/service-flags.ts'
 import { isOn, type Values, withValue } from './paths.ts'
@@ -10,6 +15,7 @@ import { valuesAsked } from './ports.ts'
 
 /** What the release can't load without BTF. null: nothing. */
 export function btfNeededFor(version: string, values: Values): string | null {
+  if (needsBtfToStart(version)) return 'any of its programs'
   const firstOn = (...paths: string[]) => paths.find((path) => isOn(values, path))
   const forSockets = firstOn('kubeProxyReplacement', 'socketLB.enabled')
   const forNat = isOn(values, 'ipv6.enabled') && firstOn('kubeProxyReplacement', 'bpf.masquerade')

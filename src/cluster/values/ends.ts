@@ -15,6 +15,7 @@ import { protectingValues, publishesNodes } from './node-addresses.ts'
 import { partValues, withPartsFitted } from './of-parts.ts'
 import { isEveryNodeTainted, valuesAfterMove } from './ordinary.ts'
 import { isOn, type Values } from './paths.ts'
+import { pinsKept } from './pinned.ts'
 import { keepingPortmapLink, linkOf, withLastingLink } from './portmap-link.ts'
 import { serviceTopology, usesTopology } from './topology.ts'
 import { valueAt } from './value-checks.ts'
@@ -94,6 +95,7 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
     ...need(servesServices && (packetUsers.length > 0 || keepsPackets), 'socketLB.hostNamespaceOnly', true, whyPackets),
     ...need('defaultLBServiceIPAM' in protecting, 'defaultLBServiceIPAM', 'none', whyProtecting),
     ...need(usesTopology(facts) && isOn(start, serviceTopology), serviceTopology),
+    ...pinsKept(version, start, own),
     ...partValues(facts, own, start),
     ...renewingValues(own, start),
     ...need(hasPortmap, 'cni.chainingMode'),

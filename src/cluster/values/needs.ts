@@ -44,6 +44,9 @@ export const needs = {
   MTU: { why: 'the pods have this MTU, and an agent could choose another', without: 'large packets may get lost' },
   'bpf.vlanBypass': { why: 'the nodes have VLANs', without: 'Cilium drops tagged frames' },
   'bpf.hostLegacyRouting': { why: "open connections of pods take the host's routes" },
+  'bpf.masquerade': { why: "the default changes with Cilium 1.21, and the pods' open connections depend on it" },
+  'k8sClusterNetworkPolicy.enabled': { why: 'K3s has enforced no ClusterNetworkPolicy' },
+  'cni.checkHostPortConflict': { why: 'on flannel, a pod starts although its node uses its host port' },
   'operator.replicas': { why: 'two operator replicas never run on one node' },
   'operator.tolerations': { why: 'every node has a taint', without: "Cilium's operator finds no node" },
   'nodePort.range': {

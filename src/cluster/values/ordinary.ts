@@ -6,11 +6,13 @@ import type { Plan, PlannedStep } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
 import { stageOf } from '../cilium/health.ts'
+import { routesInKernelByDefault } from '../cilium/release-table.ts'
 import { deviceValues } from './device-values.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 import { withNeeded } from './needs.ts'
 import { noEnvoyCheck, relayDomain } from './of-parts.ts'
 import { differences, isOn, isUnder, taken, type Values, withValue } from './paths.ts'
+import { masquerade } from './pinned.ts'
 import { withLastingLink } from './portmap-link.ts'
 import { valueAt } from './value-checks.ts'
 import { ciliumValues, mergeValues, usesPortmap } from './values.ts'
@@ -32,7 +34,7 @@ const ofTheMove = [
   'extraInitContainers',
 ]
 
-/** What the chart does anyway, from 1.16 to 1.20. */
+/** What the chart does anyway, from 1.16 to 1.21. */
 const chartDefaults: Values = {
   kubeProxyReplacement: false,
   routingMode: 'tunnel',
@@ -66,7 +68,7 @@ export function ordinaryValues({ inventory, facts }: PlanningContext): Values {
     ...ofTheMove,
     ...Object.keys(chartDefaults).filter((path) => valueAt(moving, path) === chartDefaults[path]),
     ...(isEveryNodeTainted(facts) ? [] : ['operator.tolerations']),
-    ...(couldRouteInBpf(moving) ? [] : ['bpf.hostLegacyRouting']),
+    ...(couldRouteInBpf(moving) || routesInKernelByDefault(cilium.version) ? [] : ['bpf.hostLegacyRouting']),
     ...(moving.routingMode === 'native' ? ['tunnelPort'] : []),
   ]
   const rest = needless.reduce((values, path) => withValue(values, path, undefined), moving)
@@ -113,6 +115,6 @@ export function valuesAfterMove(context: PlanningContext): Values {
   const planned = begun && plannedEnd(begun)
   // The stages of a run start from exactly the values of its plan, and earlier releases had others here.
   return planned
-    ? taken(values, parseYaml(planned) ?? {}, [noEnvoyCheck, relayDomain, 'extraConfig.cni-config'])
+    ? taken(values, parseYaml(planned) ?? {}, [noEnvoyCheck, relayDomain, masquerade, 'extraConfig.cni-config'])
     : values
 }

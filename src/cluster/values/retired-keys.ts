@@ -65,6 +65,11 @@ const retiredKeys: readonly Retired[] = [
   ...['enabled', 'cidr', 'allowRemoteNodeIdentities'].map((key) =>
     renamed(`encryption.strictMode.${key}`, '1.20', `encryption.strictMode.egress.${key}`),
   ),
+  refused(renamed('authentication.mutual.spire', '1.21', 'encryption.ztunnel.spire')),
+  remove('authentication', '1.21', 'mutual authentication is gone'),
+  remove('bpf.authMapMax', '1.21', 'mutual authentication is gone'),
+  remove('dnsProxy.preCache', '1.21', 'the agents restore their DNS cache by themselves'),
+  remove('clustermesh.apiserver.kvstoremesh.enabled', '1.21', 'the feature is always on'),
 ]
 
 /** The keys that this release's chart does not read. */

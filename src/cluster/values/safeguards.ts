@@ -9,6 +9,7 @@ import type { Facts } from '../../model/facts/facts.ts'
 import { protectingValues } from './node-addresses.ts'
 import { noEnvoyCheck, relayDomain } from './of-parts.ts'
 import { isOn, type Values, withValue } from './paths.ts'
+import { withoutMasqueradeOff } from './pinned.ts'
 import { linkOf, otherInitContainers } from './portmap-link.ts'
 import { serviceTopology, topologyValues } from './topology.ts'
 import { valueAt } from './value-checks.ts'
@@ -49,7 +50,7 @@ export function withTrimmedCniConfig(values: Values): Values {
 export function withoutSafeguards(text: string, safeguarding: readonly string[]): unknown {
   const values: unknown = parseYaml(text)
   if (typeof values !== 'object' || values === null) return values
-  const trimmed = withTrimmedCniConfig(values as Values)
+  const trimmed = withoutMasqueradeOff(withTrimmedCniConfig(values as Values))
   const rest = { ...safeguarding.reduce((left, path) => withValue(left, path, undefined), trimmed) }
   if (linkOf(rest) === undefined) return rest
   const others = otherInitContainers(rest)

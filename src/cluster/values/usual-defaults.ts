@@ -1,5 +1,5 @@
 /**
- * What holds where a key is absent, from 1.16 to 1.20. A chart that was read tells its own defaults. These also serve
+ * What holds where a key is absent, from 1.16 to 1.21, apart from the keys of pinned.ts. A chart that was read tells its own defaults. These also serve
  * where it was not, as with saved facts. `bench/large-values.ts` compares them with a chart.
  */
 import { cached } from '../../base/cached.ts'
@@ -39,6 +39,8 @@ const onByDefault = [
   'nodePort.autoProtectPortRange',
   'nodePort.bindProtection',
   'nodePort.enableHealthCheck',
+  'rbac.admissionPolicies.agent.create',
+  'rbac.admissionPolicies.preflight.create',
   'rbac.create',
   'svcSourceRangeCheck',
   'synchronizeK8sNodes',

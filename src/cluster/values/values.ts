@@ -13,8 +13,10 @@ import { defaultNodePorts, kubeProxyRuns, nodePortsOf } from '../k3s/service-fla
 import { canServeWith, mtuToKeep, servingDevices, withVlansKept } from './device-values.ts'
 import { ownValuesOfMove } from './from-the-start.ts'
 import { likeFlannel, nativeRanges } from './like-flannel.ts'
+import { withNeeded } from './needs.ts'
 import { withPartsFitted } from './of-parts.ts'
 import { type Values, withValue } from './paths.ts'
+import { pinnedValues } from './pinned.ts'
 import { withPortmapLink } from './portmap-link.ts'
 import { safeguards } from './safeguards.ts'
 import { valueAt } from './value-checks.ts'
@@ -230,7 +232,8 @@ export function ciliumValues(
     ...(stage === 'enforcing' ? {} : { nodeSelector: admittedLabel }),
     ...safeguards(facts, cilium),
   }
-  const ofMove = cilium.move.kind === 'in-place' ? onK3sRange(own, facts, stage) : own
+  const pinned = withNeeded(own, pinnedValues(cilium.version))
+  const ofMove = cilium.move.kind === 'in-place' ? onK3sRange(pinned, facts, stage) : pinned
   const values = withPartsFitted(facts, withVlansKept(facts, mergeValues(ofMove, ownValuesOfMove(cilium))))
   // Only the last stage puts an agent on a node that joins. The trial has no other step that brings the plugin.
   return (stage === 'enforcing' || stage === 'trial') && usesPortmap(facts, inventory)

@@ -29,10 +29,10 @@ export function keysKnown(context: PlanningContext): ChartFacts['keys'] {
 export const isEmpty = (value: unknown): boolean =>
   [null, '', 0, [], {}].some((empty) => isDeepStrictEqual(value, empty))
 
-/** Empty, these would take the way to the API or the host ports from the values that they go over. */
-const neverEmpty = ['k8sServiceHost', 'k8sServicePort', 'cni.chainingMode']
+/** Empty, these would take the way to the API, the host ports or pinned.ts' choice from the values that they go over. */
+const neverEmpty = ['k8sServiceHost', 'k8sServicePort', 'cni.chainingMode', 'bpf.masquerade', 'bpf.hostLegacyRouting']
 
-/** Keys that a cluster may need filled in. The chart has them empty, from 1.16 to 1.20. */
+/** Keys that a cluster may need filled in. The chart has them empty, from 1.16 to 1.21. */
 const emptyByDefault = [
   ...neverEmpty,
   'k8sServiceHostRef.name',
@@ -59,6 +59,7 @@ const filledByDefault: Values = {
   'ipam.operator.clusterPoolIPv4PodCIDRList': ['10.0.0.0/8'],
   'ipam.operator.clusterPoolIPv4MaskSize': 24,
   'ipv6.enabled': false,
+  'cni.checkHostPortConflict': true,
   'operator.replicas': 2,
   defaultLBServiceIPAM: 'lbipam',
   forceDeviceDetection: false,
@@ -73,6 +74,7 @@ const decisions = [
   'encryption.type',
   'enableIPv6Masquerade',
   'hubble.tls.auto.method',
+  'k8sClusterNetworkPolicy.enabled',
 ]
 
 const without = (values: Values, paths: readonly string[]): Values => taken(values, {}, paths)

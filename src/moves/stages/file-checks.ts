@@ -52,8 +52,8 @@ const imagesCheck = about('values-images', "your values name the images of the c
 function imagesSame(context: PlanningContext, { values, version }: ValueSet): Finding[] {
   const others = ['image', 'operator.image'].flatMap((image) => {
     const path = valueAt(values, `${image}.override`) ? `${image}.override` : `${image}.tag`
-    const release = /(?:^|:)v(\d+\.\d+\.\d+)[^:/]*(?:@|$)/.exec(String(valueAt(values, path)))?.[1] ?? version
-    return release === version ? [] : { path, release }
+    const release = /(?:^|:)v(\d+\.\d+\.\d+)[^:/]*(?:@|$)/.exec(String(valueAt(values, path)))?.[1]
+    return release === undefined || release === version.split('-')[0] ? [] : { path, release }
   })
   const path = others[0]?.path
   if (path === undefined) return []

@@ -21,6 +21,7 @@ const busybox = 'docker.io/rancher/mirrored-library-busybox'
 
 test('beside kube-proxy, a move ends on these values', () => {
   expect(differences({}, ordinary())).toEqual([
+    'bpf.masquerade',
     'cni.chainingMode',
     'cni.configMap',
     'defaultLBServiceIPAM',

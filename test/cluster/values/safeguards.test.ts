@@ -18,7 +18,7 @@ function former(own: object, stage: 'beside' | 'enforcing') {
     someFacts(),
     stage,
   )
-  return { ...rest, ...own }
+  return { ...rest, bpf: { hostLegacyRouting: true }, ...own }
 }
 
 function installed(values: Record<string, unknown>) {
