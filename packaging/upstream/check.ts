@@ -2,14 +2,20 @@
 import semver from 'semver'
 import { InputError } from '../../src/base/errors.ts'
 import type { TracedTrait } from '../../src/base/releases.ts'
-import { git, newestOfEachMinor, readHistory } from './history.ts'
-import { lineOf, possibleFixes, seriesProblems, traitProblems } from './traits.ts'
+import { parseYaml } from '../../src/base/yaml-text.ts'
+import { minorOf } from '../../src/cluster/cilium/release-table.ts'
+import { differences, type Values } from '../../src/cluster/values/paths.ts'
+import { valueAt } from '../../src/cluster/values/value-checks.ts'
+import { type Commit, git, type History, isStable, newestOfEachMinor, type Release, readHistory } from './history.ts'
+import { fixesNotBackported, lineOf, possibleFixes, seriesProblems, traitProblems } from './traits.ts'
 
 /** Upstream files that our code depends on. */
 export interface Dependency {
   paths: readonly string[]
   /** For files that change in every release: only these lines count, and they are shown. */
   lines?: RegExp
+  /** The one path is a chart's values.yaml. Changed defaults and new keys that are on are shown, except for these. */
+  defaultsBut?: RegExp
   /** What to compare them with. */
   ours: string
 }
@@ -26,6 +32,8 @@ export interface Project {
   /** The tag on which the tests with a real cluster last passed. */
   tested: string
   dependencies: readonly Dependency[]
+  /** The code on whose behaviour a move depends, as paths for git. Fixes there are listed. */
+  code: readonly string[]
 }
 
 export interface Outcome {
@@ -33,6 +41,10 @@ export interface Outcome {
   problems: string[]
   /** What has changed since the tested tag, for a person to read. */
   changes: string[]
+  /** The fixes that the tested and the newest release lack. */
+  fixes: string[]
+  /** The tags that were compared with the tested one. */
+  compared: string[]
 }
 
 const linesOf = (text: string): string[] => text.split('\n').filter(Boolean)
@@ -49,20 +61,50 @@ function cited(clone: string, tested: string, sources: Readonly<Record<string, s
     .toSorted((a, b) => String(a.paths).localeCompare(String(b.paths)))
 }
 
-function changed(clone: string, from: string, to: string, { paths, lines, ours }: Dependency): string[] {
+function changedDefaults(clone: string, from: string, to: string, path: string, ignored: RegExp): string[] {
+  const [before = {}, after = {}] = [from, to].map((tag): Values => parseYaml(git(clone, 'show', `${tag}:${path}`)))
+  return differences(before, after).flatMap((key) => {
+    const [old, now] = [before, after].map((values) => JSON.stringify(valueAt(values, key)))
+    const matters = old === undefined ? now === 'true' : now !== undefined
+    return matters && !ignored.test(key) ? `${key}: ${old ?? 'absent'} -> ${now}` : []
+  })
+}
+
+function changed(clone: string, from: string, to: string, { paths, lines, defaultsBut, ours }: Dependency): string[] {
+  const shown = (found: string[]) =>
+    found.length === 0 ? [] : [`${paths.join(', ')}: ${ours}`, ...found.map(indented)]
+  if (defaultsBut) return shown(paths.flatMap((path) => changedDefaults(clone, from, to, path, defaultsBut)))
   const diff = (format: string) => linesOf(git(clone, 'diff', '--no-renames', format, from, to, '--', ...paths))
   if (lines === undefined)
     return diff('--numstat').map((line) => `${line.replace(/^(\S+)\t(\S+)\t(.*)/, '$3 (+$1 -$2)')}: ${ours}`)
   const found = diff('--unified=0').filter((line) => /^[-+](?![-+]{2} )/.test(line) && lines.test(line))
-  return found.length === 0
-    ? []
-    : [`${paths.join(', ')}: ${ours}`, ...found.map((line) => indented(line.replace(/\s+/g, ' ')))]
+  return shown(found.map((line) => line.replace(/\s+/g, ' ')))
+}
+
+/** Within a series, every commit is a fix. A later series has features too, so its commits must say what they repair. */
+function lackedFixes(clone: string, history: History, tested: Release, code: readonly string[]): string[] {
+  function between(from: Release, to: Release): Commit[] {
+    const paths = [...code, ':!*_test.go', ':!*/tests/*', ':!*/testdata/*']
+    const hashes = new Set(
+      linesOf(git(clone, 'log', '--no-merges', '--format=%H', `${from.tag}..${to.tag}`, '--', ...paths)),
+    )
+    return history.commits.filter(({ hash }) => hashes.has(hash))
+  }
+  const listed = (from: Release, to: Release, fixes: Commit[]) =>
+    fixes.length === 0 ? [] : [`${from.tag} lacks, of ${to.tag}:`, ...fixes.map(lineOf).map(indented)]
+  const { releases } = history
+  const patched = releases.findLast(({ version }) => minorOf(version) === minorOf(tested.version)) ?? tested
+  const [stable = tested, next = tested] = [releases.findLast(isStable), releases.at(-1)]
+  return [
+    ...listed(tested, patched, between(tested, patched)),
+    ...listed(stable, next, fixesNotBackported(history, between(stable, next), stable)),
+  ]
 }
 
 /** @param sources our code, by path */
 export function check(
   clone: string,
-  { name, table, traits, newest, oldest, tested, dependencies }: Project,
+  { name, table, traits, newest, oldest, tested, dependencies, code }: Project,
   sources: Readonly<Record<string, string>>,
 ): Outcome {
   const history = readHistory(clone, oldest)
@@ -79,8 +121,7 @@ export function check(
       ...entries.flatMap(([key, trait]) => traitProblems(history, trait).map((text) => `${table}: ${key}: ${text}`)),
       ...(newest ? seriesProblems(history, newest) : []).map((text) => `${table}: series: ${text}`),
       // A file that has moved would never be listed as changed.
-      ...dependencies
-        .flatMap(({ paths }) => paths)
+      ...[...dependencies.flatMap(({ paths }) => paths), ...code]
         .filter((path) => git(clone, 'ls-tree', tested, '--', path) === '')
         .map((path) => `packaging/upstream/projects.ts: ${tested} has no ${path}`),
     ],
@@ -93,5 +134,7 @@ export function check(
         return found.length === 0 ? [] : [`git diff ${tested} ${tag}`, ...found.map(indented)]
       }),
     ],
+    fixes: lackedFixes(clone, history, last, code),
+    compared: later.map(({ tag }) => tag),
   }
 }

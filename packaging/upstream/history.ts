@@ -25,21 +25,29 @@ export interface History {
 export const git = (clone: string, ...args: string[]): string =>
   execFileSync('git', ['-C', clone, ...args], { encoding: 'utf8', maxBuffer: 1024 ** 3, stdio: 'pipe' })
 
+export const isStable = ({ version }: Pick<Release, 'version'>): boolean => semver.prerelease(version) === null
+
+/** As a text, K3s' `rc10` would come before `rc9`. */
+const withNumber = (tag: string): string => tag.replace(/-rc(?=\d)/, '-rc.')
+
 /**
  * One walk over all commits, because `git tag --contains` takes seconds for each commit in a fresh clone of Cilium.
- * @param oldest earlier releases are left out, like all pre-releases
+ * @param oldest earlier releases are left out, like each pre-release that is not the newest tag of its series
  */
 export function readHistory(clone: string, oldest: string): History {
   // A folder that is no clone has no tags either.
   if (spawnSync('git', ['-C', clone, 'rev-parse']).status !== 0) return { releases: [], commits: [] }
   // Of an annotated tag, the commit is its second name.
-  const tags = git(clone, 'for-each-ref', '--format=%(refname:strip=2) %(objectname) %(*objectname)', 'refs/tags')
+  const all = git(clone, 'for-each-ref', '--format=%(refname:strip=2) %(objectname) %(*objectname)', 'refs/tags')
     .split('\n')
     .flatMap((line) => {
-      const [, tag, version, hash] = /^(v(\d+\.\d+\.\d+)(?:\+k3s\d+)?) (?:\w+ )?(\w+) ?$/.exec(line) ?? []
+      const [, tag, version, hash] =
+        /^(v(\d+\.\d+\.\d+(?:-(?:pre|rc)\.?\d+)?)(?:\+k3s\d+)?) (?:\w+ )?(\w+) ?$/.exec(line) ?? []
       return tag && version && hash && semver.gte(version, oldest) ? { tag, version, hash } : []
     })
-    .toSorted((a, b) => semver.compareBuild(a.tag, b.tag))
+    .toSorted((a, b) => semver.compareBuild(withNumber(a.tag), withNumber(b.tag)))
+  const newest = newestOfEachMinor(all)
+  const tags = all.filter((one) => isStable(one) || newest.includes(one))
   if (tags.length === 0) return { releases: [], commits: [] }
 
   const bits = new Map<string, bigint>()
@@ -65,6 +73,6 @@ export function readHistory(clone: string, oldest: string): History {
 }
 
 /** The newest release of each minor version, the oldest first. */
-export const newestOfEachMinor = (releases: readonly Release[]): Release[] => [
+export const newestOfEachMinor = <One extends Pick<Release, 'version'>>(releases: readonly One[]): One[] => [
   ...new Map(releases.map((one) => [`${semver.major(one.version)}.${semver.minor(one.version)}`, one])).values(),
 ]

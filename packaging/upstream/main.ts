@@ -8,15 +8,24 @@ import { cilium, k3s, ourSources } from './projects.ts'
 function report(clone: string, project: Project): boolean {
   const { name, traits, tested } = project
   // npm runs a script in the package's folder.
-  const { problems, changes } = check(resolve(process.env.INIT_CWD ?? '.', clone), project, ourSources())
+  const { problems, changes, fixes, compared } = check(
+    resolve(process.env.INIT_CWD ?? '.', clone),
+    project,
+    ourSources(),
+  )
   const print = (title: string, lines: string[]) => console.log([`${name}: ${title}`, ...lines].join('\n  '))
   print(
     problems.length > 0 ? 'correct these:' : `all ${Object.keys(traits).length} entries agree with the tags`,
     problems,
   )
+  print(`compared ${tested} with ${compared.join(', ') || 'no later tag'}`, [])
   print(
     changes.length > 0 ? `changed since ${tested}:` : `nothing that we depend on has changed since ${tested}`,
     changes,
+  )
+  print(
+    fixes.length > 0 ? 'fixes in the code that we depend on:' : 'no fix is missing in the code that we depend on',
+    fixes,
   )
   return problems.length === 0
 }

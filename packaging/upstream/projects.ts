@@ -37,6 +37,7 @@ export const k3s: Project = {
     { paths: ['pkg/etcd/snapshot_handler.go'], ours: 'src/cluster/datastore/etcd-snapshot.ts' },
     { paths: ['manifests'], ours: 'src/cluster/k3s/manifests.ts' },
   ],
+  code: ['pkg/agent', 'pkg/daemons', 'pkg/etcd', 'pkg/cloudprovider', 'pkg/deploy', 'pkg/configfilearg'],
 }
 
 const chart = 'install/kubernetes/cilium'
@@ -64,9 +65,38 @@ export const cilium: Project = {
       paths: [`${chart}/templates/cilium-configmap.yaml`, `${chart}/templates/cilium-agent/daemonset.yaml`],
       ours: 'src/cluster/values/agent-flags.ts',
     },
+    {
+      paths: [`${chart}/values.yaml`],
+      defaultsBut: /[iI]mage\./,
+      ours: 'src/cluster/values/pinned.ts, usual-defaults.ts',
+    },
+    // The defaults of keys that values.yaml leaves empty.
+    {
+      paths: [`${chart}/templates/cilium-configmap.yaml`],
+      lines: /\$default\w+ :?= /,
+      ours: 'src/cluster/values/pinned.ts',
+    },
+    { paths: ['pkg/datapath/linux/requirements.go'], lines: /"Require /, ours: 'src/cluster/cilium/kernel-checks.ts' },
     { paths: ['bpf/lib/common.h'], ours: 'node-program/internal/cilium/layout.go' },
     { paths: ['pkg/policy/mapstate.go'], ours: 'allPods in src/moves/in-place/policy-proof.ts' },
     { paths: ['daemon/cmd/cni/config.go'], ours: 'conflistText in src/cluster/host/cni-files.ts' },
     { paths: ['pkg/k8s/apis/cilium.io/v2/register.go'], ours: 'the files that name cilium.io/v2' },
+  ],
+  code: [
+    'bpf',
+    'daemon/cmd',
+    'plugins/cilium-cni',
+    'pkg/datapath/iptables',
+    'pkg/datapath/loader',
+    'pkg/endpoint',
+    'pkg/endpointmanager',
+    'pkg/health',
+    'pkg/identity',
+    'pkg/ipcache',
+    'pkg/k8s/network_policy.go',
+    'pkg/labels',
+    'pkg/loadbalancer',
+    'pkg/maps/ctmap',
+    'pkg/policy',
   ],
 }

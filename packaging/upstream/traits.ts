@@ -1,7 +1,7 @@
 /** Compares what a table says of releases with their tags. Pure. */
 import semver from 'semver'
 import type { TracedTrait } from '../../src/base/releases.ts'
-import { type Commit, type History, newestOfEachMinor, type Release } from './history.ts'
+import { type Commit, type History, isStable, newestOfEachMinor, type Release } from './history.ts'
 
 export const lineOf = ({ hash, subject }: Commit): string => `${hash.slice(0, 11)} ${subject}`
 
@@ -61,29 +61,43 @@ export function traitProblems(history: History, trait: TracedTrait): string[] {
   ]
 }
 
+/** The starts of the hashes that its lines `Fixes:` name. */
+const repairedBy = ({ body }: Commit): string[] =>
+  [...body.matchAll(/^Fixes:? +([0-9a-f]{7})/gim)].map(([, start = '']) => start)
+
 /** The commits that say that they repair one that brought this trait, and that the tested release lacks. They may end the trait. */
 export function possibleFixes(
   { commits }: History,
   { commits: { from = [], until = [] } }: TracedTrait,
   tested: Release,
 ): Commit[] {
-  const repairs = ({ body }: Commit) =>
-    [...body.matchAll(/^Fixes:? +([0-9a-f]{7})/gim)].some(([, start = '']) => from.some((one) => one.startsWith(start)))
+  const repairs = (commit: Commit) => repairedBy(commit).some((start) => from.some((one) => one.startsWith(start)))
   return commits.filter(
     (one) => !(one.releases & tested.bit) && !until.some((hash) => one.hash.startsWith(hash)) && repairs(one),
   )
 }
 
-/** `migrate` advises every patch release up to these, so all of them must exist. */
+/** Of the commits of a later series, those that say that they repair a commit of this release, which has no backport of them. */
+export function fixesNotBackported({ commits }: History, later: readonly Commit[], { bit }: Release): Commit[] {
+  const own = commits.filter(({ releases }) => releases & bit)
+  const has = new Set(own.flatMap((one) => [one.hash, originOf(one) ?? []].flat()).map((hash) => hash.slice(0, 7)))
+  const subjects = new Set(own.map(({ subject }) => subject))
+  return later.filter(
+    (one) =>
+      !has.has(one.hash.slice(0, 7)) && !subjects.has(one.subject) && repairedBy(one).some((start) => has.has(start)),
+  )
+}
+
+/** The table has the newest release of each series, and a pre-release only of a series that has no release yet. */
 export function seriesProblems({ releases }: History, newest: readonly string[]): string[] {
   const oldest = newest.toSorted(semver.compare)[0] ?? '0.0.0'
-  const advised = newest.flatMap((one) =>
-    Array.from({ length: semver.patch(one) + 1 }, (_, patch) => one.replace(/\d+$/, String(patch))),
-  )
+  const stableLast = releases.toSorted((a, b) => Number(isStable(a)) - Number(isStable(b)))
   return [
-    ...advised.filter((one) => !releases.some(({ version }) => version === one)).map((one) => `${one} has no tag`),
-    ...newestOfEachMinor(releases)
-      .filter(({ version }) => semver.gt(version, oldest) && !advised.includes(version))
+    ...newest
+      .filter((one) => !releases.some(({ version }) => version === one))
+      .map((one) => `${one} has no current tag`),
+    ...newestOfEachMinor(stableLast)
+      .filter(({ version }) => semver.gt(version, oldest) && !newest.includes(version))
       .map(({ version }) => `add the release ${version}`),
   ]
 }

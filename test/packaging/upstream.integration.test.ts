@@ -2,7 +2,7 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { check, type Project } from '../../packaging/upstream/check.ts'
 import { git } from '../../packaging/upstream/history.ts'
 import { cilium, k3s } from '../../packaging/upstream/projects.ts'
@@ -51,7 +51,16 @@ const rebuild = commit(release, 'Rebuild', ['v1.1.2+k3s2'])
 const checked = (more: Partial<Project>, sources = {}) =>
   check(
     clone,
-    { name: 'X', table: 'table', traits: {}, oldest: '1.1.0', tested: 'v1.1.0', dependencies: [], ...more },
+    {
+      name: 'X',
+      table: 'table',
+      traits: {},
+      oldest: '1.1.0',
+      tested: 'v1.1.0',
+      dependencies: [],
+      code: ['pkg'],
+      ...more,
+    },
     sources,
   )
 const problemsOf = (range: string, commits: object) => checked({ traits: { hole: traced(range, commits) } }).problems
@@ -87,7 +96,7 @@ test('a commit that no release has is a problem', () => {
 test('every release that can be advised has a tag, and every newer tag is named', () => {
   expect(checked({ newest: ['1.2.1', '1.1.2'] }).problems).toEqual([])
   expect(checked({ newest: ['1.1.3'] }).problems).toEqual([
-    'table: series: 1.1.3 has no tag',
+    'table: series: 1.1.3 has no current tag',
     'table: series: add the release 1.2.1',
   ])
 })
@@ -98,7 +107,7 @@ test('it lists the files that we depend on and that have changed, and what may b
     { paths: ['go.mod'], lines: /router/, ours: 'rules.ts' },
   ]
   const traits = { hole: traced('>=1.1.1', { from: [fault, backport] }) }
-  expect(checked({ dependencies, traits }, { 'b.ts': '// Source: pkg/cited.go, pkg/of-another.go.' })).toEqual({
+  expect(checked({ dependencies, traits }, { 'b.ts': '// Source: pkg/cited.go, pkg/of-another.go.' })).toMatchObject({
     problems: [],
     changes: [
       `may end hole: ${short(fix)} Clear the flag`,
@@ -117,6 +126,52 @@ test('a file that the tested release lacks is a problem', () => {
   expect(checked({ dependencies: [{ paths: ['pkg/moved.go'], ours: 'a.ts' }] }).problems).toEqual([
     expect.stringMatching(/v1.1.0 has no pkg\/moved.go/),
   ])
+})
+
+describe('with a later series that has only pre-releases', () => {
+  const values = (isOn: boolean, tag: string) => `policy: {enabled: ${isOn}}\nimage: {tag: ${tag}}\n`
+  const made: Record<string, string> = {}
+  beforeAll(() => {
+    const base = commit(fix, 'Branch', ['v2.0.0'], { 'values.yaml': values(false, 'a') })
+    const repair = (subject: string, of: string) => `${subject}\n\nFixes: ${of.slice(0, 12)}`
+    const feature = commit(base, 'Turn it on', ['v2.1.0-rc9+k3s1'], {
+      'values.yaml': `${values(true, 'b')}added: {some: true, other: false}`,
+      'pkg/new.go': 'a',
+    })
+    const ofFeature = commit(feature, repair('Mend the feature', feature), [], { 'pkg/new.go': 'b' })
+    const ported = commit(ofFeature, repair('Check the number', start), [], { 'pkg/a.go': 'd' })
+    made.unported = commit(ported, repair('Zero the buffer', start), ['v2.1.0-rc10+k3s1'], { 'pkg/a.go': 'e' })
+    made.backport = commit(base, `[v2.0] Check the number\n\n[ upstream commit ${ported} ]`, [], { 'pkg/a.go': 'd' })
+    commit(made.backport, 'Test it', ['v2.0.1'], { 'pkg/a_test.go': 'a', README: 'a' })
+  })
+  afterAll(() => git(clone, 'tag', '--delete', ...git(clone, 'tag', '--list', 'v2*').trim().split('\n')))
+  const since = (more: Partial<Project>) => checked({ tested: 'v2.0.0', ...more })
+
+  test('the newest of them is compared, and a changed default is shown', () => {
+    expect(since({ dependencies: [{ paths: ['values.yaml'], defaultsBut: /^image/, ours: 'v.ts' }] })).toMatchObject({
+      compared: ['v2.0.1', 'v2.1.0-rc10+k3s1'],
+      changes: [
+        'git diff v2.0.0 v2.1.0-rc10+k3s1',
+        '  values.yaml: v.ts',
+        '    added.some: absent -> true',
+        '    policy.enabled: false -> true',
+      ],
+    })
+  })
+
+  test('a range and the series must be right for it', () => {
+    expect(problemsOf('*', { until: [made.unported] })).toEqual(['table: hole: remove from its range: 2.1.0-rc10'])
+    expect(since({ newest: ['2.0.1'] }).problems).toEqual(['table: series: add the release 2.1.0-rc10'])
+  })
+
+  test('it lists the fixes that the tested and the newest release lack, although no table knows their faults', () => {
+    expect(since({}).fixes).toEqual([
+      'v2.0.0 lacks, of v2.0.1:',
+      `  ${short(made.backport)} [v2.0] Check the number`,
+      'v2.0.1 lacks, of v2.1.0-rc10+k3s1:',
+      `  ${short(made.unported)} Zero the buffer`,
+    ])
+  })
 })
 
 test('the script refuses a clone of something else', () => {
