@@ -72,7 +72,7 @@ export const servicesChooseAlike: Rule = {
   restsOn: { source: 'Cilium v1.19.6, pkg/loadbalancer/writer/writer.go' },
   examples: [
     {
-      fires: { 'kube.services.3.distribution': 'PreferSameZone' },
+      fires: { 'inventory.cilium.version': '1.19.12', 'kube.services.3.distribution': 'PreferSameZone' },
       remedy: { 'kube.services.3.distribution': 'PreferClose' },
     },
   ],
