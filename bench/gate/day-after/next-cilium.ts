@@ -42,7 +42,7 @@ export async function nextCilium(
 
 function downloaded(k3s: string, series: string) {
   const version = seriesOf(series)?.newest
-  if (version === undefined)
+  if (version === undefined || semver.prerelease(version))
     throw new InputError(`no release of Cilium from ${series} on is known`, { next: 'Name an earlier one: --cilium' })
   return download(k3s, { ...defaultCilium, version })
 }
