@@ -23,7 +23,7 @@ interface GatewayApi {
 
 /** A minor release. Each source is a file of that release of github.com/cilium/cilium. */
 export interface Series {
-  /** The newest patch release that is known here. */
+  /** The newest patch release that is known here. A series that has only a pre-release is checked, but never advised. */
   newest: string
   /** Minor versions of Kubernetes 1 that Cilium tests it with: Documentation/network/kubernetes/compatibility.rst */
   kubernetes: readonly [first: number, last: number]
@@ -37,19 +37,15 @@ const linux54: Linux = { kernel: '5.4.0', rhel: { release: '8.6', build: 372 } }
 
 const routes = { gatewayclasses: 'v1', gateways: 'v1', httproutes: 'v1', grpcroutes: 'v1' }
 const withAlphaTls = { required: { ...routes, referencegrants: 'v1beta1' }, optional: { tlsroutes: 'v1alpha2' } }
+const allInV1 = {
+  required: { ...routes, referencegrants: 'v1', tlsroutes: 'v1', backendtlspolicies: 'v1' },
+  optional: { listenersets: 'v1', tcproutes: 'v1', udproutes: 'v1' },
+}
 
 /** The newest first. `migrate init` chooses among these. */
 export const series: readonly [Series, ...Series[]] = [
-  {
-    newest: '1.20.6',
-    kubernetes: [33, 36],
-    linux: linux510,
-    gatewayApi: {
-      release: 'v1.6.1',
-      required: { ...routes, referencegrants: 'v1', tlsroutes: 'v1', backendtlspolicies: 'v1' },
-      optional: { listenersets: 'v1', tcproutes: 'v1', udproutes: 'v1' },
-    },
-  },
+  { newest: '1.21.0-pre.5', kubernetes: [34, 37], linux: linux510, gatewayApi: { release: 'v1.6.3', ...allInV1 } },
+  { newest: '1.20.6', kubernetes: [33, 36], linux: linux510, gatewayApi: { release: 'v1.6.1', ...allInV1 } },
   {
     newest: '1.19.12',
     kubernetes: [32, 35],
@@ -86,8 +82,10 @@ export const needsBtfForSockets = traced('~1.19.8 || >=1.20.2', {
 export const needsBtfForIpv6Nat = traced('>=1.19.3', { from: ['6a262777beb', '458205eaeda'] })
 /** The same for IPv4 (cilium#47718). */
 export const needsBtfForMasquerade = traced('>=1.20.0', { from: ['7f179c69431'] })
+/** The agent exits without BTF, whatever its values (cilium#45224). */
+export const needsBtfToStart = traced('>=1.21.0', { from: ['36d88648cab'] })
 /** The agent opens a netlink socket of every family, XFRM included, for its devices (cilium#37123). */
-export const needsXfrmForDevices = traced('<1.16.7', { until: ['ab488bde9f7', 'e7aee6618cb'] })
+export const needsXfrmForDevices = traced('<1.16.7', { until: ['ab488bde9f7', 'e7aee6618cb', '4e50ea8d683'] })
 /** The same for its neighbours. */
 export const needsXfrmForNeighbours = traced('>=1.18.0', { from: ['a0134f6e3cc'] })
 
@@ -99,6 +97,14 @@ export const runsEnvoyInAgentByDefault = traced('<1.16.0', { until: ['471f19a165
 export const ignoresApiServerUrls = traced('<1.18.0', { until: ['b91e17fb32f'] })
 /** CiliumLoadBalancerIPPool exists only as v2alpha1. */
 export const hasOnlyAlphaPools = traced('<1.18.0', { until: ['791e41224c3'] })
+/** `bpf.masquerade` is on by default, and the agent no longer exits for values that don't go with it. */
+export const masqueradesInBpfByDefault = traced('>=1.21.0', { from: ['e2fd1459e44', 'c94bb1e1354'] })
+/** `bpf.hostLegacyRouting` is on by default. */
+export const routesInKernelByDefault = traced('>=1.21.0', { from: ['ba234d52670', 'e92e788718d'] })
+/** `k8sClusterNetworkPolicy.enabled` is on by default, and the operator installs the CRD. */
+export const enforcesClusterPoliciesByDefault = traced('>=1.21.0', { from: ['c7dc948416e'] })
+/** `cni.checkHostPortConflict`: without kube-proxy, a pod does not start if the node uses its host port. */
+export const refusesUsedHostPorts = traced('>=1.21.0', { from: ['923b64c62a9'] })
 
 // Which values the agent takes. chart/agent-rules.ts has the rules, and their sources.
 
@@ -123,6 +129,8 @@ export const alwaysKeepsSessions = traced('>=1.19.0', { from: ['b436e1dbc68'] })
 export const prefersSameNode = traced('>=1.20.0', { from: ['c2808e5656a'] })
 /** Also without DSR, a pod's own node chooses the pod behind another node's NodePort. */
 export const balancesNodePortsAtClient = traced('>=1.20.0', { from: ['ad3b432c59a'] })
+/** With `gatewayAPI`, the chart sets `socketLB.hostNamespaceOnly`, whatever the values say. */
+export const balancesPacketsForGateways = traced('>=1.20.0', { from: ['cd9a3ce2d9c'] })
 
 // Policies
 
@@ -161,8 +169,15 @@ export const widensIpBlocks = traced('>=1.18.0 <=1.19.4', {
 export const crashesOnLinux72 = traced('<=1.18.13 || >=1.19.0 <=1.19.7 || >=1.20.0 <=1.20.1', {
   until: ['67c619cb0a4', 'b73ca6e8d64', 'a4def6359a7', '9bd5853e2cf', 'da18861bb5b'],
 })
-/** cilium#48521. No release is known to have a fix, and no setting that a move can use avoids it. */
-export const skipsPolicyAfterItself = traced('>=1.19.7', { from: ['0be0d4eac1e', '1e519ec499f'] })
+/** cilium#48521. policies/release-faults.ts says what sets it off. */
+export const skipsPolicyAfterItself = traced('>=1.19.7 <1.21.0', {
+  from: ['0be0d4eac1e', '1e519ec499f'],
+  until: ['b9a846dcf7a'],
+})
+/** No policy applies to a pod with a label named `host` (cilium#48027). */
+export const takesLabelForHost = traced('<=1.18.13 || >=1.19.0 <=1.19.7 || >=1.20.0 <=1.20.1', {
+  until: ['53e68d66d1e', '5ab0927c611', '3ea19fbe238', 'ad0cf65cf95'],
+})
 
 /** Where no version is known, policies are judged as this release reads them. */
 export const assumedForPolicies = '1.18.0'

@@ -15,6 +15,7 @@ import { protectingValues, publishesNodes } from './node-addresses.ts'
 import { partValues, withPartsFitted } from './of-parts.ts'
 import { isEveryNodeTainted, valuesAfterMove } from './ordinary.ts'
 import { isOn, type Values } from './paths.ts'
+import { pinsKept } from './pinned.ts'
 import { keepingPortmapLink, linkOf, withLastingLink } from './portmap-link.ts'
 import { choosesMatchMode, matchMode } from './range-matching.ts'
 import { serviceTopology, usesTopology } from './topology.ts'
@@ -96,6 +97,7 @@ export function k3sValues(context: PlanningContext): K3sValue[] {
     ...need('defaultLBServiceIPAM' in protecting, 'defaultLBServiceIPAM', 'none', whyProtecting),
     ...need(!choosesMatchMode(cilium), matchMode),
     ...need(usesTopology(facts) && isOn(start, serviceTopology), serviceTopology),
+    ...pinsKept(version, start, own),
     ...partValues(facts, own, start),
     ...renewingValues(own, start),
     ...need(hasPortmap, 'cni.chainingMode'),
