@@ -20,7 +20,7 @@ import {
 import { ownFile } from '../changes/release/own-file.ts'
 import { dropsOtherPorts } from '../cluster/cilium/release-table.ts'
 import { exportedCorrections } from '../cluster/policies/earlier-releases/exported.ts'
-import { correctionsGone } from '../cluster/policies/earlier-releases/left.ts'
+import { correctionsGone, judgedBy } from '../cluster/policies/earlier-releases/left.ts'
 import { expiry, relayWillExpire } from '../cluster/values/certificates.ts'
 import { claimsAddresses, servicesAtNodes } from '../cluster/values/node-addresses.ts'
 import { makeFolder, writeDurably } from '../engine/durable-file.ts'
@@ -112,9 +112,8 @@ export async function exportRelease(folder: string, _flags: object, self: Comman
   const repo = 'repo' in chart ? chart.repo : 'https://helm.cilium.io'
   const corrections = await exportedCorrections(cluster.kube)
   const { files, changing, remarks } = filesFor(folder, inventory, release, repo, corrections)
-  // K3s' settings say at which addresses the pods call the API.
   const findings =
-    corrections === '' ? [] : correctionsGone(await cluster.reader.read(['kube', 'k3s'], 'answering', null))
+    corrections === '' ? [] : correctionsGone(await cluster.reader.read(judgedBy, 'answering', null), inventory)
   await writeNamed(folder, async () => {
     await makeFolder(folder)
     for (const { name, text } of changing) await writeDurably(join(folder, name), text)

@@ -5,7 +5,7 @@ import { minutes, onCluster, preflightGate } from '../../model/steps/step.ts'
 import { admissionRemoved } from './earlier-releases/admission.ts'
 import { nodesAllowed, policiesCorrected } from './earlier-releases/corrected.ts'
 import { correctionsToCome } from './earlier-releases/correction.ts'
-import { correctionsCanGo, correctionsLeft } from './earlier-releases/left.ts'
+import { correctionsCanGo, correctionsLeft, judgedBy } from './earlier-releases/left.ts'
 import { correctionsRemoved } from './earlier-releases/removed.ts'
 
 const ofPolicies = { ...onCluster, undoWhileDown: 'waits', timeoutMs: minutes(2) } as const
@@ -43,15 +43,15 @@ export const policySteps = {
     when: ({ kube }) => kube.protectedPolicies !== undefined,
   },
 
-  'corrections-can-go': {
+  'corrections-can-go': ({ inventory }) => ({
     ...preflightGate({
       title: 'The corrections of an earlier release can go',
       why: 'A correction goes on allowing what you close in its policy. It stays as long as a connection depends on it.',
-      reads: ['kube', 'installation', 'unit', 'k3s', 'host', 'network'],
-      check: (facts) => correctionsCanGo(facts),
+      reads: judgedBy,
+      check: (facts) => correctionsCanGo(facts, inventory),
     }),
     when: hasCorrections,
-  },
+  }),
 
   'corrections-removed': {
     ...ofPolicies,

@@ -37,6 +37,6 @@ export function surveyOf(given: Facts, inventory: Inventory): Survey {
     if (lacksMode && isUnmatched(one)) return { ...one, why, fix: remedyFor(facts, [one.policy]) }
     return { ...one, why, fix: isEnded(edits, one) ? 'apply the edit below' : fix }
   })
-  const findings = [...admissionGone(facts.kube), ...correctionsGone(given)]
+  const findings = [...admissionGone(facts.kube), ...correctionsGone(given, inventory)]
   return { ...comparison, differences, edits, findings, ...(isRunning && { running: cilium.version }) }
 }

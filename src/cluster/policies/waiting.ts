@@ -87,28 +87,39 @@ const namedPortsOf = (policy: Policy): NonNullable<KubePod['containerPorts']> =>
       typeof port === 'string' ? { name: port, port: 61_000 + at, protocol, hostPort: null } : [],
     )
 
+/**
+ * The cluster with pods for each of these policies, and for its peers. They are copies of a pod that runs.
+ * @param placed what the further pods have in place of that pod's addresses
+ */
+export function withStandIns(facts: Facts, waiting: readonly Policy[], placed: Partial<KubePod> = {}): Facts {
+  const sample = facts.kube.pods.find(isAlive)
+  if (sample === undefined) return facts
+  const further = { ...sample, ...placed }
+  const standIns = waiting.flatMap((policy) => {
+    const { namespace, name, spec } = policy
+    const own = (like: KubePod, title: string, more: Labels = {}): KubePod => ({
+      ...standIn(like, namespace, title, { ...more, ...labelsFor(spec.podSelector) }),
+      containerPorts: namedPortsOf(policy),
+    })
+    const peers = labelsOfPeers(facts, policy)
+    return [
+      own(sample, `(a pod of ${name})`),
+      // A rule may name only some of the policy's own pods.
+      ...(isTwoWay(policy) ? [{}, ...peers].map((labels) => own(further, `(another pod of ${name})`, labels)) : []),
+      ...peers.map((labels) => standIn(further, namespace, `(a peer of ${name})`, labels)),
+    ]
+  })
+  return { ...facts, kube: { ...facts.kube, pods: [...facts.kube.pods, ...standIns] } }
+}
+
 /** Stand-ins can't show these: they depend on a pod's ports, which are not known. */
 const uncertain: readonly Reason[] = ['unknownPortOpens', 'sctp', 'several']
 
 /** What differs as soon as each of these policies selects pods, and its peers run. */
 export function onceSelecting(facts: Facts, waiting: readonly Policy[], compare: Compare): PolicyDifference[] {
-  const sample = facts.kube.pods.find(isAlive)
-  if (waiting.length === 0 || sample === undefined) return []
-  // In no range: an ipBlock for the sample's address does not mean these.
-  const unplaced = { ...sample, ip: '', ip6: '' }
-  const standIns = waiting.flatMap((policy) => {
-    const { namespace, name, spec } = policy
-    const own = (like: KubePod, title: string): KubePod => ({
-      ...standIn(like, namespace, title, labelsFor(spec.podSelector)),
-      containerPorts: namedPortsOf(policy),
-    })
-    return [
-      own(sample, `(a pod of ${name})`),
-      ...(isTwoWay(policy) ? [own(unplaced, `(another pod of ${name})`)] : []),
-      ...labelsOfPeers(facts, policy).map((labels) => standIn(unplaced, namespace, `(a peer of ${name})`, labels)),
-    ]
-  })
+  if (waiting.length === 0) return []
   const policies = new Set(waiting.map(namespacedName))
-  const { differences } = compare({ ...facts, kube: { ...facts.kube, pods: [...facts.kube.pods, ...standIns] } })
+  // In no range: an ipBlock for the copied address does not mean these.
+  const { differences } = compare(withStandIns(facts, waiting, { ip: '', ip6: '' }))
   return differences.filter(({ policy, reason }) => policies.has(policy) && !uncertain.includes(reason))
 }

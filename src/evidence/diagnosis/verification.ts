@@ -79,7 +79,7 @@ export const verification = (inventory: Inventory, before: Facts, now: Facts): F
   ...besideTraffic(inventory, before, now),
   ...rangesMatched(inventory, before, now),
   ...admissionGone(now.kube),
-  ...correctionsGone(now),
+  ...correctionsGone(now, inventory),
 ]
 
 /** A run must be able to end. It does not wait for what was wrong before it began, or for what can never be known. */

@@ -2,14 +2,20 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { KubeFacts } from '../../../access/kube/facts.ts'
 import type { Finding } from '../../../engine/model.ts'
+import type { Inventory } from '../../../inventory/schema.ts'
 import type { Facts } from '../../../model/facts/facts.ts'
 import { about, orFine } from '../../../model/steps/finding.ts'
 import { standingOf } from '../../cilium/standing.ts'
 import { namespacedName } from '../../pods/namespaced-name.ts'
-import { compareAll } from '../differences.ts'
+import { choosesMatchMode, matchMode } from '../../values/range-matching.ts'
+import { comparePolicies } from '../compare.ts'
 import { ciliumOf, type Enforcer } from '../enforcers.ts'
 import { ciliumNetworkPolicy, networkPolicy } from '../manifests.ts'
 import { howToMatch, withAllModes } from '../running.ts'
+import { withoutPods, withStandIns } from '../waiting.ts'
+
+/** The Cilium that runs, and the addresses by which it sees each node. */
+export const judgedBy = ['kube', 'installation', 'unit', 'k3s', 'host', 'network'] as const
 
 export interface Left {
   apiVersion: string
@@ -41,7 +47,9 @@ function needlessUnder(facts: Facts, cilium: Enforcer): Left[] {
   const all = correctionsLeft(facts.kube)
   if (all.length === 0) return []
   const { forNodes: _, ...plain } = cilium
-  const { differences, incomplete } = compareAll(facts, { ...plain, skipsCorrections: true }, cilium)
+  // A CronJob between two runs depends on its corrections too.
+  const withIdle = withStandIns(facts, withoutPods(facts, facts.kube.policies))
+  const { differences, incomplete } = comparePolicies(withIdle, { ...plain, skipsCorrections: true }, cilium)
   const needing = new Set([...incomplete, ...differences.map(({ policy }) => policy.split('/')[0])])
   return all.filter(({ namespace }) => !needing.has(namespace))
 }
@@ -64,19 +72,20 @@ const named = (some: readonly Left[], fix: string): Finding[] =>
 const afterUpdate = 'migrate run --runbook after-update'
 
 /** `goes`: the runbook after-update removes it. */
-function sorted(facts: Facts): { goes: Left[]; findings: Finding[] } {
+function sorted(facts: Facts, { cilium }: Inventory): { goes: Left[]; findings: Finding[] } {
   const free = needlessUnder(facts, withAllModes(facts, 'its-own'))
   const needed = correctionsLeft(withoutLeft(facts, free).kube)
   const { upgrade, value } = howToMatch(facts)
   const manager = standingOf(facts).cilium?.manager
-  const goes = manager && value ? needlessNow(facts) : free
+  const isChosen = choosesMatchMode(cilium)
+  const goes = (manager || isChosen) && value ? needlessNow(facts) : free
   const waiting = free.filter((one) => !goes.some((other) => isDeepStrictEqual(one, other)))
   const edit = 'apply the edits that migrate policies -o FOLDER writes'
+  const getValue = manager
+    ? `add ${value} to the values that your tool gives Cilium, and restart the agents`
+    : `remove ${matchMode} from your values`
   const findings = [
-    ...named(
-      waiting,
-      `add ${value} to the values that your tool gives Cilium, and restart the agents. Then run: ${afterUpdate}`,
-    ),
+    ...named(waiting, `${getValue}. Then run: ${afterUpdate}`),
     ...named(
       needed,
       `connections depend on them. To keep these, ${upgrade ? `${upgrade}, or ` : ''}${edit}, and then run: ${afterUpdate}. Otherwise delete the corrections`,
@@ -86,14 +95,14 @@ function sorted(facts: Facts): { goes: Left[]; findings: Finding[] } {
 }
 
 /** Names those that the runbook after-update must leave, with what lets them go. */
-export const correctionsCanGo = (facts: Facts): Finding[] =>
-  orFine(sorted(facts).findings, check, 'the run removes them all')
+export const correctionsCanGo = (facts: Facts, inventory: Inventory): Finding[] =>
+  orFine(sorted(facts, inventory).findings, check, 'the run removes them all')
 
 /** Names each one, with what lets it go. */
-export function correctionsGone(facts: Facts): Finding[] {
+export function correctionsGone(facts: Facts, inventory: Inventory): Finding[] {
   const all = correctionsLeft(facts.kube)
   if (all.length === 0 || facts.kube.cilium.config === null) return named(all, 'kube-router needs none, so delete them')
-  const { goes, findings } = sorted(facts)
+  const { goes, findings } = sorted(facts, inventory)
   return [...named(goes, `once the move has finished, remove them: ${afterUpdate}`), ...findings]
 }
 

@@ -9,7 +9,7 @@ import type { World } from '../../../model/steps/world.ts'
 import { namespacedName } from '../../pods/namespaced-name.ts'
 import { manifestOf, networkPolicy, policyManifest } from '../manifests.ts'
 import { objectOf } from './correction.ts'
-import { correctionsLeft, type Left, needlessNow, withoutLeft } from './left.ts'
+import { correctionsLeft, judgedBy, type Left, needlessNow, withoutLeft } from './left.ts'
 
 const labels = { 'app.kubernetes.io/managed-by': 'cni-migrate', [correctionLabel]: 'added' }
 
@@ -38,7 +38,7 @@ async function unlabelEdited(kube: KubeApi): Promise<void> {
 /** Deletes the corrections on which no connection depends, under the Cilium that runs. */
 export const correctionsRemoved: Operation<Facts, World, undefined, { removed: (Left & { manifest: string })[] }> = {
   name: 'policies.corrections-removed',
-  reads: ['kube', 'unit', 'k3s', 'host', 'network'],
+  reads: judgedBy,
   diff(facts) {
     const removed = needlessNow(facts).map((one) => ({ ...one, manifest: manifestIn(facts, one) }))
     return removed.length > 0 ? { removed } : null
