@@ -31,7 +31,9 @@ export const valuesAtStart = (context: PlanningContext): Values =>
 /** The person's values, as far as they say something. */
 export function ownValues(context: PlanningContext): Values {
   const { cilium } = context.inventory
-  const written = writtenValues(cilium)
+  const { [matchMode]: mode, ...others } = writtenValues(cilium)
+  // A blank key would take the move's mode away.
+  const written = mode == null ? others : { ...others, [matchMode]: mode }
   return cilium.wanted ? withoutDefaults(written, keysKnown(context)?.defaults) : withoutHarmfulBlanks(written)
 }
 
