@@ -70,12 +70,16 @@ const withPeers = (rule: Rule, more: readonly PolicyPeer[]): Rule => ({
   peers: distinct([...rule.peers, ...more]),
 })
 
-/** For a rule that names all pods by their addresses. Not with port names that no pod has: kube-router would open all ports. */
+/**
+ * For a rule that names all pods by their addresses. Not with port names that its pods lack, before the edit or after it: kube-router
+ * opens all ports to the pods that such a rule selects.
+ */
 const podsBySelector: RuleEdit = ({ facts, later, receivers }, { direction, rule }, policy) => {
   const isMatched = (address: string) => isOpenLater(rule, later, { role: 'pod', address })
   const edited = withPeers(rule, [allPods])
   const isNeeded = namesAllPods(facts, rule) && !podRanges(facts).every(isMatched)
-  return isNeeded && !receivers.lackPorts(policy, direction, edited) ? edited : rule
+  if (!isNeeded || opensAllPorts(receivers, policy, { direction, rule })) return rule
+  return receivers.lackPorts(policy, direction, edited) ? rule : edited
 }
 
 const isOpenLater = (rule: Rule, later: Enforcer, peer: Peer): boolean =>
