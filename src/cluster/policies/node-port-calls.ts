@@ -135,7 +135,12 @@ export function routedCallersAdmitted(
   const worksInTunnel = (call: PodCall) =>
     hasRules(call) ||
     facts.kube.nodes.some(
-      ({ name, internalIp }) => name !== call.to.pod.node && judge.verdict(fromNode(name, internalIp, call)).allowed,
+      (node) =>
+        node.name !== call.to.pod.node &&
+        // A node that passes the call on through the tunnel sends it from its gateway.
+        [node.internalIp, senderAddress(facts, node)].some(
+          (one) => judge.verdict(fromNode(node.name, one, call)).allowed,
+        ),
     )
   const isRefused = (pod: KubePod, call: PodCall) =>
     refusersOf(judge, 'Ingress', { ...call, from: { kind: 'pod', pod } }).length > 0 ||
