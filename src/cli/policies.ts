@@ -37,7 +37,7 @@ export async function policies({ facts: file, output }: PoliciesFlags, self: Com
 async function readNow(inventory: Inventory, terminal: Terminal): Promise<Facts> {
   const { openForReading } = await import('./session.ts')
   await using cluster = openForReading(inventory, terminal)
-  return await cluster.reader.read(nodeFamilies, 'all', null)
+  return await cluster.reader.read([...nodeFamilies, 'installation'], 'all', null)
 }
 
 /** Names come from the API, or from a file of facts. */

@@ -93,7 +93,8 @@ export function ciliumOn(facts: Facts, { version, move, values }: CiliumSettings
 export function runningSettings(facts: Facts): CiliumSettings {
   const config = facts.kube.cilium.config ?? {}
   return {
-    version: semver.valid(chartVersionOf(facts)) ?? assumedForPolicies,
+    // Argo CD leaves no release of helm.
+    version: semver.valid(chartVersionOf(facts) ?? facts.installation?.agentVersion) ?? assumedForPolicies,
     move: isOnK3sRange(facts) ? { kind: 'in-place' } : parseMove(config['cluster-pool-ipv4-cidr'] ?? defaultPodCidr),
     values: {
       policyCIDRMatchMode: config['policy-cidr-match-mode'],

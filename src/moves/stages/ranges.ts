@@ -50,7 +50,7 @@ export const rangesKeepMeaning: Rule = {
   },
   about: ['applies-your-values'],
   step: 'policies-same',
-  reads: ['kube', 'unit', 'k3s', 'host', 'network'],
+  reads: ['kube', 'installation', 'unit', 'k3s', 'host', 'network'],
   onlyAtStart: true,
   when: (run) => !run.isIncident && run.facts.kube.policies.flatMap(blocksOf).length > 0,
   find(now, run, here) {
