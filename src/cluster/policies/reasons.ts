@@ -25,7 +25,7 @@ const reasons: Readonly<Record<Reason, { why: string; fix: string }>> = {
   },
   sender: {
     why: 'under Cilium, a node calls the pods of other nodes from its pod gateway, such as 10.42.1.1, or without a tunnel from its InternalIP',
-    fix: "let the rule's ipBlocks have both the former and the new address of each node, or neither",
+    fix: "let the rule's ipBlocks have both the former and the new address of each node, or neither. With a new pod range, only all of that range is sure to have the new address",
   },
   exceptsNode: {
     why: "under Cilium, an except that has one address of a pod's own node, such as the pod gateway, refuses that whole node",

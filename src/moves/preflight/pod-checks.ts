@@ -206,7 +206,7 @@ export const dnsCacheReached: Rule = {
       )
     return here.unsure(
       `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tested with NodeLocal DNSCache`,
-      'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
+      'allow DNS to the nodes in your policies: Cilium takes the address of the cache for the node. Test DNS after the run',
     )
   }),
   reason:
