@@ -8,7 +8,7 @@ test.each([1, 2, 3, 79, 97, 403])('story %d: no edit comes to harm, and one yes 
   expect(faults, told.join('\n')).toEqual([])
 })
 
-test.each(['puts a newer K3s on the disk', 'edits the Corefile', 'tightens a corrected policy', 'sets a Helm value'])(
+test.each(['puts a newer K3s on the disk', 'edits the Corefile', 'sets a Helm value'])(
   'without the rules, the judge finds the harm if the owner %s',
   async (edit) => {
     const story = new Story(await siteAt('1 trial'))

@@ -27,8 +27,6 @@ describe('after a "no" at the commit', async () => {
 
   test.each([
     ['edits the Corefile', '"manifest-applied:coredns.yaml"'],
-    ['tightens a corrected policy', '"policy-opens:shop/by-address-pods-out"'],
-    ['prunes the corrections', '"policy-closes:shop/by-address"'],
     ['loses a member of etcd', 'etcd'],
   ])('the owner %s, and the resume stops before the commit', async (edit, words) => {
     expect(answered).toMatch('stopped before: End the trial')
@@ -94,9 +92,9 @@ describe("while Cilium's agents crash", () => {
     expect(story.site.state.nodes.a2.unschedulable).toBe(true)
   })
 
-  test('a rollback with --yes takes the trial back, despite a newer policy with 0.0.0.0/0', async () => {
+  test('a rollback with --yes takes the trial back, despite a newer policy that kube-router reads differently', async () => {
     const story = new Story(trial)
-    story.edit('writes a policy with 0.0.0.0/0')
+    story.edit('writes a policy that Cilium reads differently')
     sicken(story.site.state, 'agent-crashes:all')
     expect((await story.type('rollback')).code).toBe(0)
     expect(new Set(Object.values(story.site.state.nodes).flatMap(carriersOf))).toEqual(new Set(['flannel']))

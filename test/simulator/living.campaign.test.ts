@@ -115,7 +115,7 @@ test('the firewall of one that joins is checked before it is brought along', asy
 test('one that joins is not brought along unasked while policies from the trial need Cilium', async () => {
   const site = new Site(new Simulation(makeCluster(large, 1)), inventoryOf(small))
   const join = remove(site.simulation)
-  const allowEgress = (name: string, app: string, cidr: string) => {
+  const allowEgress = (name: string, app: string, cidr: string, except: string[] = []) => {
     site.state.objects[`NetworkPolicy shop/${name}`] = {
       apiVersion: 'networking.k8s.io/v1',
       kind: 'NetworkPolicy',
@@ -124,13 +124,13 @@ test('one that joins is not brought along unasked while policies from the trial 
         podSelector: { matchLabels: { app } },
         policyTypes: ['Egress'],
         ingress: [],
-        egress: [{ to: [{ ipBlock: { cidr } }], ports: [{ port: 6443 }] }],
+        egress: [{ to: [{ ipBlock: { cidr, except } }], ports: [{ port: 6443 }] }],
       },
     }
   }
-  allowEgress('corrected', 'nightly', '192.168.77.11/32')
+  allowEgress('older', 'nightly', '192.168.77.11/32')
   expect(await site.type('run --until trial')).toBeNull()
-  allowEgress('newer', 'report', '0.0.0.0/0')
+  allowEgress('newer', 'report', '0.0.0.0/0', ['10.42.0.0/16'])
   deeds['writes a CiliumNetworkPolicy'](site)
   join()
   await rest(site)
@@ -141,7 +141,7 @@ test('one that joins is not brought along unasked while policies from the trial 
   const { code, error } = await refused.exit('resume --until trial')
   expect([code, error]).toEqual([3, expect.stringContaining('"policy-opens:shop/newer"')])
   expect(error).toMatch('"cilium-policy-ends:shop/own"')
-  expect(error).not.toMatch('shop/corrected')
+  expect(error).not.toMatch('shop/older')
   expect(differences(endStateOf(site.state), endStateOf(refused.state))).toEqual([])
 
   const asked = site.fork()

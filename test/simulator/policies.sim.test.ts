@@ -1,82 +1,58 @@
 /** Policies that name pods, nodes and the API by their addresses, in a move with the default settings. */
 import { describe, expect, test } from 'vitest'
-import { parseAllDocuments } from 'yaml'
-import { exportedCorrections } from '../../src/cluster/policies/exported.ts'
-import { inventoryOf } from './base.ts'
-import { makeCluster } from './cluster/make.ts'
-import { rest, shapeWith } from './owner/deeds.ts'
-import { Site } from './owner/site.ts'
-import { Simulation } from './simulation.ts'
-import { remove } from './spare-node.ts'
+import { reconcile } from './cluster/evolve.ts'
+import { deployed, rest, setChart } from './owner/deeds.ts'
+import type { Site } from './owner/site.ts'
+import { egressTo, modeOf, policiesOf, siteOnNewCilium, siteWith, verified, write } from './with-policies.ts'
 
-function siteWith(spec: object): Site {
-  const cluster = new Simulation(makeCluster(shapeWith(2), 1))
-  remove(cluster)
-  const site = new Site(cluster, inventoryOf(shapeWith(1)))
-  site.state.objects['NetworkPolicy shop/by-address'] = {
-    apiVersion: 'networking.k8s.io/v1',
-    kind: 'NetworkPolicy',
-    metadata: { namespace: 'shop', name: 'by-address' },
-    spec,
-  }
-  return site
-}
-const corrections = ({ state }: Site) => Object.keys(state.objects).filter((key) => key.includes('shop/by-address-'))
-const admission = ({ state }: Site) => Object.keys(state.objects).filter((key) => key.startsWith('ValidatingAdmission'))
+const own = ['NetworkPolicy shop/by-address']
+const networks = ({ state }: Site) => Object.values(state.nodes).map(({ handover }) => handover?.network)
 
-async function saidOfCorrections(site: Site): Promise<string[]> {
-  await site.type('verify')
-  return site.verified.filter(({ id }) => id.startsWith('corrections-')).flatMap(({ id, accept }) => accept ?? id)
-}
+describe('egress to 0.0.0.0/0', async () => {
+  const prepared = siteOnNewCilium(egressTo('nightly', { cidr: '0.0.0.0/0' }))
+  expect(await prepared.type('run --until canary-healthy')).toBeNull()
+  const atFirst = modeOf(prepared)
+  expect(await prepared.type('resume --until proved')).toBeNull()
+  const moved = prepared.fork()
+  expect(await moved.type('resume')).toBeNull()
+  await rest(moved)
 
-describe('the API at a server, and a port of the pods that none declares', async () => {
-  const site = siteWith({
-    podSelector: { matchLabels: { app: 'nightly' } },
-    policyTypes: ['Egress'],
-    egress: [
-      { to: [{ ipBlock: { cidr: '192.168.77.11/32' } }], ports: [{ port: 6443 }] },
-      { to: [{ ipBlock: { cidr: '10.42.0.0/16' } }], ports: [{ port: 7000 }] },
-    ],
-  })
-  const both = ['NetworkPolicy shop/by-address-pods-out', 'CiliumNetworkPolicy shop/by-address-nodes']
-  const stopped = await site.type('run --until adopt')
-
-  test('are corrected before Cilium has a pod', () => {
-    expect([stopped, corrections(site), admission(site)]).toEqual([null, both, []])
+  test('keeps its meaning by one value, from the first agent to the end, and the run adds no policy', () => {
+    expect([atFirst, modeOf(moved), policiesOf(moved)]).toEqual(['pods nodes', 'pods nodes', own])
   })
 
-  test('keep their corrections after the move, which export writes, and a rollback removes', async () => {
-    const moved = site.fork()
-    expect(await moved.type('resume')).toBeNull()
-    const { simulation } = moved
-    const file = await simulation.drive(() => simulation.process('alice', ({ kube }) => exportedCorrections(kube)))
-    const exported = parseAllDocuments(file).map((one) => one.toJS())
-    expect(exported.map(({ kind, metadata }) => `${kind} ${metadata.namespace}/${metadata.name}`)).toEqual(both)
-    await rest(moved)
-    expect(await moved.type('rollback')).toBeNull()
-    expect([corrections(moved), admission(moved), moved.state.cilium.kinds]).toEqual([[], [], []])
-  })
-
-  test('are named by verify once they no longer fit', async () => {
-    const moved = site.fork()
-    expect(await moved.type('resume')).toBeNull()
-    expect(await saidOfCorrections(moved)).toEqual([])
-    const { objects } = moved.state
-    const policy = objects['NetworkPolicy shop/by-address']
-    objects['NetworkPolicy shop/by-address'] = { ...policy, spec: { ...policy.spec, egress: [] } }
-    const names = ['shop/by-address-pods-out', 'shop/by-address-nodes']
-    expect(await saidOfCorrections(moved)).toEqual(names.map((name) => `policy-opens:${name}`))
-    delete objects['NetworkPolicy shop/by-address']
-    expect(await saidOfCorrections(moved)).toEqual(names.map((name) => `policy-closes:${name}`))
-  })
-
-  test('lose their corrections in a rollback from another machine too', async () => {
-    const other = site.fork()
+  test('keeps that value if another machine finishes the move', async () => {
+    const other = prepared.fork()
     expect(await other.type('resume --until trial')).toBeNull()
     await rest(other)
     other.runs = []
-    expect(await other.type('rollback')).toBeNull()
-    expect([corrections(other), admission(other)]).toEqual([[], []])
+    expect([await other.type('resume'), modeOf(other)]).toEqual([null, 'pods nodes'])
+  })
+
+  test('verify notices that an upgrade has lost the value, and after-update restores it', async () => {
+    const site = moved.fork()
+    expect(await verified(site, 'values-kept')).toEqual([])
+    const { version, values } = deployed(site.state)
+    setChart(site, { version, values: { ...values, policyCIDRMatchMode: undefined } })
+    reconcile(site.state)
+    await rest(site)
+    expect(await verified(site, 'values-kept')).toContainEqual(
+      expect.objectContaining({
+        accept: ['policy-closes:shop/by-address'],
+        fix: expect.stringContaining('after-update'),
+      }),
+    )
+    site.inventory = { ...site.inventory, accept: [...site.inventory.accept, 'policy-opens:shop/by-address'] }
+    expect([await site.type('run --runbook after-update'), modeOf(site)]).toEqual([null, 'pods nodes'])
+  })
+
+  test('an edit that Cilium reads differently stops the switch, until it is taken back', async () => {
+    const site = prepared.fork()
+    write(site, 'by-address', egressTo('nightly', { cidr: '0.0.0.0/0', except: ['10.42.0.0/16'] }))
+    expect(await site.type('resume')).toContain('"policy-closes:shop/by-address"')
+    expect(networks(site)).toEqual(['flannel', 'flannel'])
+    write(site, 'by-address', egressTo('nightly', { cidr: '0.0.0.0/0' }))
+    expect(await site.type('resume --until switch')).toBeNull()
   })
 })
 
@@ -100,40 +76,4 @@ test('a forbidden packet that passes in the dry run stops the run before the swi
   run.of = { ...run.of, inventory: { ...run.of.inventory, accept: [...site.inventory.accept, 'policy-skipped-once'] } }
   expect(await site.type('resume --until switch')).toBeNull()
   expect(nodes.map(({ handover }) => handover.network)).toEqual(nodes.map(() => 'cilium'))
-})
-
-describe('an edit of a corrected policy during the run', async () => {
-  const selector = { podSelector: { matchLabels: { app: 'nightly' } }, policyTypes: ['Egress'] }
-  const to = (...blocks: object[]) => ({ ...selector, egress: [{ to: blocks.map((ipBlock) => ({ ipBlock })) }] })
-  const key = 'NetworkPolicy shop/by-address'
-  const spec = to({ cidr: '0.0.0.0/0', except: ['198.51.100.0/24'] }, { cidr: '198.51.0.0/16' })
-  const prepared = siteWith(structuredClone(spec))
-  expect(await prepared.type('run --until proved')).toBeNull()
-  const networks = ({ state }: Site) => Object.values(state.nodes).map(({ handover }) => handover?.network)
-
-  test.each([
-    ['applies it again', 'policy-opens', ({ state }: Site) => Object.assign(state.objects[key], { spec })],
-    [
-      'prunes its corrections',
-      'policy-closes',
-      (site: Site) => corrections(site).map((one) => delete site.state.objects[one]),
-    ],
-  ])('a pipeline that %s stops the switch, and the advice helps', async (_, harm, pipeline) => {
-    const site = prepared.fork()
-    pipeline(site)
-    expect(await site.type('resume')).toMatch(new RegExp(`rollback, and make a new plan.*"${harm}:shop/by-address"`))
-    expect(networks(site)).toEqual(['flannel', 'flannel'])
-    expect(await site.type('rollback')).toBeNull()
-    await rest(site)
-    expect(await site.type('run --until trial')).toBeNull()
-  })
-
-  test('a policy that is tightened after the last gate of the trial stops the commit', async () => {
-    const site = prepared.fork()
-    expect(await site.type('resume --until trial-holds')).toBeNull()
-    site.state.objects[key].spec = to({ cidr: '203.0.113.0/24' })
-    expect(await site.type('resume')).toContain('"policy-opens:shop/by-address-pods-out"')
-    for (const one of corrections(site)) delete site.state.objects[one]
-    expect(await site.type('resume --until commit')).toBeNull()
-  })
 })

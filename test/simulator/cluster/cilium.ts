@@ -44,6 +44,7 @@ export function agentSettings(values: string): AgentSettings {
     extraInitContainers?: { name: string }[]
     policyEnforcementMode?: string
     policyAuditMode?: boolean
+    policyCIDRMatchMode?: string[]
     nodeSelector?: Record<string, string>
     updateStrategy?: { type: string }
   }
@@ -161,6 +162,7 @@ export function configOf(values: string): KubeObject {
     l2announcements,
     policyEnforcementMode = 'default',
     policyAuditMode,
+    policyCIDRMatchMode,
     ipam,
     ciliumEndpointSlice,
   } = parseYaml(values) as {
@@ -173,6 +175,7 @@ export function configOf(values: string): KubeObject {
     kubeProxyReplacement?: boolean
     policyEnforcementMode?: string
     policyAuditMode?: boolean
+    policyCIDRMatchMode?: string[]
     ciliumEndpointSlice?: { enabled?: boolean }
     ipam?: { mode?: string; operator?: { clusterPoolIPv4PodCIDRList?: string[] } }
   }
@@ -190,6 +193,7 @@ export function configOf(values: string): KubeObject {
       ...(ciliumEndpointSlice?.enabled && { 'enable-cilium-endpoint-slice': 'true' }),
       'enable-policy': policyEnforcementMode,
       ...(policyAuditMode && { 'policy-audit-mode': 'true' }),
+      ...(policyCIDRMatchMode?.length && { 'policy-cidr-match-mode': policyCIDRMatchMode.join(' ') }),
       ...(pool && { 'cluster-pool-ipv4-cidr': pool }),
       ...(l2announcements?.enabled && { 'enable-l2-announcements': 'true' }),
       ...(egressGateway?.enabled && { 'enable-egress-gateway': 'true' }),

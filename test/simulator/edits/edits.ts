@@ -8,22 +8,18 @@ import type { Site } from '../owner/site.ts'
 /** @returns whether the harm has happened since. Nothing: the edit makes no sense here, or no step can harm it */
 type Edit = (site: Site, node: NodeState) => (() => boolean) | undefined
 
-/** Every cluster has it, so every move has corrections. */
+/** Every cluster has it, so every move depends on policyCIDRMatchMode. */
 export const byAddress = namespaced('networking.k8s.io/v1', 'NetworkPolicy', 'shop', 'by-address', {
   podSelector: { matchLabels: { app: 'nightly' } },
   policyTypes: ['Egress'],
-  egress: [{ to: [{ ipBlock: { cidr: '10.42.0.0/16' } }], ports: [{ port: 7000 }] }],
+  egress: [{ to: [{ ipBlock: { cidr: '192.168.77.0/24' } }], ports: [{ port: 7000 }] }],
 })
-
-const correctionsOf = ({ objects }: ClusterState, name: string) =>
-  Object.keys(objects).filter((key) => key.includes(`shop/${name}-`))
 
 function becomes(isSo: () => boolean): () => boolean {
   const was = isSo()
   return () => !was && isSo()
 }
 const switches = ({ nodes }: ClusterState) => becomes(() => nodes.s1.handover?.network === 'cilium')
-const commits = ({ nodes }: ClusterState) => becomes(() => nodes.s1.handover?.committed === true)
 
 const serverFor = ({ nodes }: ClusterState, node: NodeState) => (node.role === 'server' ? node : nodes.s1)
 
@@ -52,30 +48,23 @@ export const edits = {
     state.hasDeadMember = true
     return () => state.quorumLosses !== undefined
   },
-  'writes a policy with 0.0.0.0/0'({ state }) {
-    const spec = { ...byAddress.spec, egress: [{ to: [{ ipBlock: { cidr: '0.0.0.0/0' } }] }] }
-    spec.podSelector = { matchLabels: { app: 'batch' } }
-    state.objects['NetworkPolicy shop/anywhere'] = namespaced(
+  'writes a policy that Cilium reads differently'({ state }) {
+    const egress = [{ to: [{ ipBlock: { cidr: '0.0.0.0/0', except: ['10.42.0.0/16'] } }] }]
+    const spec = { ...byAddress.spec, podSelector: { matchLabels: { app: 'batch' } }, egress }
+    state.objects['NetworkPolicy shop/outside'] = namespaced(
       byAddress.apiVersion,
-      'NetworkPolicy',
+      byAddress.kind,
       'shop',
-      'anywhere',
+      'outside',
       spec,
     )
-    const hasSwitched = switches(state)
-    return () => hasSwitched() && correctionsOf(state, 'anywhere').length === 0
+    return switches(state)
   },
-  'prunes the corrections'({ state }) {
-    for (const key of correctionsOf(state, 'by-address')) delete state.objects[key]
-    const goesOn = [switches(state), commits(state)]
-    // Once the owner has taken the range out of the policy, it needs no correction.
-    const hasRange = () => state.objects['NetworkPolicy shop/by-address'].spec.egress.length > 0
-    return () => goesOn.some((one) => one()) && hasRange() && correctionsOf(state, 'by-address').length === 0
+  'deletes a policy'({ state }) {
+    delete state.objects['NetworkPolicy shop/by-address']
   },
-  'tightens a corrected policy'({ state }) {
+  'tightens a policy'({ state }) {
     state.objects['NetworkPolicy shop/by-address'] = { ...byAddress, spec: { ...byAddress.spec, egress: [] } }
-    const goesOn = [switches(state), commits(state)]
-    return () => goesOn.some((one) => one()) && correctionsOf(state, 'by-address').length > 0
   },
   'sets a Helm value'(site) {
     const release = settledRelease(site)
