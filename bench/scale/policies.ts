@@ -26,8 +26,8 @@ export const shapes = {
     pods: 2,
   },
   'by range, each with 2 pods': { spec: (number) => ingress(rangeOf(number), 8080), pods: 2, inNamespace: 10 },
-  'corrected, each with 2 pods': { spec: () => toInternet, pods: 2, inNamespace: 10 },
-  'corrected, each without pods': { spec: () => toInternet, pods: 0 },
+  'to 0.0.0.0/0, each with 2 pods': { spec: () => toInternet, pods: 2, inNamespace: 10 },
+  'to 0.0.0.0/0, each without pods': { spec: () => toInternet, pods: 0 },
 } satisfies Record<string, Shape>
 
 /** The facts of examples/home, or of a copy with more nodes, with so many more policies. */

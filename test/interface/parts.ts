@@ -76,7 +76,7 @@ const manual = ['reference/steps', 'reference/stages']
   .join('')
 
 function stepParts(name: string): string[] {
-  const cilium = { ...someInventory.cilium, auditPolicies: true, correctPolicies: true }
+  const cilium = { ...someInventory.cilium, auditPolicies: true }
   const wanted = name === 'your-cilium' && { wanted: { file: 'values.yaml', values: {}, lines: {}, release: {} } }
   const runbook = fromAnyState(runbooks[name], { ...someInventory, cilium: { ...cilium, ...wanted } })
   return allParams.flatMap((params) => {

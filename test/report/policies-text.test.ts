@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
-import { corrected } from '../../src/cluster/policies/corrections.ts'
+import { surveyOf } from '../../src/cluster/policies/survey.ts'
 import { policiesJson, policiesLine, policiesSchema, policiesText } from '../../src/report/policies-text.ts'
+import { allModes } from '../support/ciliums.ts'
 import { someFacts, someInventory } from '../support/some-facts.ts'
 
 const facts = someFacts()
@@ -11,43 +12,49 @@ facts.kube.policies = [
   { namespace: 'shop', name: 'from-pods', spec: range('10.42.0.0/16', 8080) },
   { namespace: 'shop', name: 'from-s3', spec: range('10.42.2.0/32', 9090) },
 ]
-const after = corrected(facts, someInventory.cilium)
-const compared = {
-  ...after.comparison,
-  cluster: 'lab',
-  policies: 2,
-  corrections: after.corrections,
-  correctPolicies: true,
-  findings: [],
-}
+const compared = { ...surveyOf(facts, { ...someInventory, cilium: allModes }), cluster: 'lab', policies: 2 }
+const text = (more = {}) => policiesText({ ...compared, ...more }, { colour: false, width: 100 }).join('\n')
 
-test('lists what closes by policy, with the reason, the connections and what to do', () => {
-  expect(policiesText(compared, { colour: false, width: 100 }).join('\n')).toMatchInlineSnapshot(`
+test('lists what closes by policy, with the reason, the connections and the edit', () => {
+  expect(text()).toMatchInlineSnapshot(`
     "lab: kube-router today, and Cilium after the move. NetworkPolicies: 2
 
     Closes: allowed today, times out under Cilium (1)
       shop/from-s3
-          under Cilium, its ipBlock matches no node
+          under Cilium, a node calls the pods of other nodes from its pod gateway, such as 10.42.1.1, or
+          without a tunnel from its InternalIP
             nodes -> shop/web:9090/tcp
-          To do: let the rule's ipBlocks cover every node as a sender: by the first address of each of
-          its pod ranges, or with host-gw by its InternalIP. Then the run allows the nodes in a
-          CiliumNetworkPolicy
+          To do: apply the edit below
 
-    Corrected by the run (1)
-      shop/from-pods: add from-pods-pods-in, add CiliumNetworkPolicy from-pods-nodes
+    Edits that change nothing under kube-router (1)
+      --- before shop/from-s3
+      +++ after shop/from-s3
+      @@ -11,6 +11,8 @@
+           - from:
+               - ipBlock:
+                   cidr: 10.42.2.0/32
+      +        - ipBlock:
+      +            cidr: 10.42.2.1/32
+             ports:
+               - protocol: TCP
+                 port: 9090
 
     Unchanged: 46 connections"
   `)
 })
 
+test('on a moved cluster, names the Cilium that runs', () => {
+  expect(text({ running: '1.20.6' })).toMatch(/^lab: Cilium 1\.20\.6 as it runs.*Closes: allowed by kube-router,/s)
+})
+
 test('a plan has the three counts', () => {
-  expect(policiesLine(after)).toBe(
-    `With the run's corrections, policies newly block 1 direct connections and newly allow 0; ${after.comparison.unchanged} are unchanged. Details: migrate policies`,
+  expect(policiesLine(compared)).toBe(
+    `Under Cilium, policies newly block 1 direct connections and newly allow 0; ${compared.unchanged} are unchanged. Details: migrate policies`,
   )
 })
 
 test('without a difference, a plan counts nothing', () => {
-  expect(policiesLine({ corrections: [], comparison: { ...after.comparison, differences: [] } })).toBe(
+  expect(policiesLine({ ...compared, differences: [] })).toBe(
     'Under Cilium, policies allow the same direct connections as today.',
   )
 })
@@ -55,8 +62,7 @@ test('without a difference, a plan counts nothing', () => {
 test('the JSON matches its schema', () => {
   const json = policiesJson(compared)
   expect(policiesSchema.parse(JSON.parse(JSON.stringify(json)))).toEqual(json)
-  expect(json.corrections.map(({ name, apply }) => [name, apply])).toEqual([
-    ['from-pods-pods-in', 'before'],
-    ['from-pods-nodes', 'after'],
+  expect(json.corrections).toMatchObject([
+    { name: 'from-s3', apply: 'before', manifest: expect.stringContaining('cidr: 10.42.2.1/32') },
   ])
 })

@@ -210,8 +210,9 @@ const intent = (stepId: string, change = {}) =>
 
 test('a move ends with the corrections, the accepted harms, the firewall rules that can go, and the folder to keep', () => {
   const accepted = (name: string) => ({ level: 'warns', kind: 'note', title: 't', detail: 'd', accept: [name] })
+  const correction = { policy: 'shop/web', manifest: '', replaces: null }
   const later: History = [
-    [2, intent('policies-corrected', { corrections: [{ policy: 'shop/web' }, { policy: 'shop/web' }] })],
+    [2, intent('policies-corrected', { corrections: [correction, correction] })],
     [3, { kind: 'gate-passed', stepId: 'a', findings: [accepted('job-skipped:a/b')] }],
   ]
   const listed = (tunnelPort: string) => {
@@ -224,7 +225,7 @@ test('a move ends with the corrections, the accepted harms, the firewall rules t
   }
   expect(listed('8473').trim().split('\n')).toEqual([
     'You now have:',
-    '  corrections      of the NetworkPolicies shop/web. Details: migrate policies',
+    '  corrections      of the NetworkPolicies shop/web. To remove them: migrate run --runbook after-update',
     '  accepted harms   cni-renamed:x, job-skipped:a/b',
     "  firewall rules   those for flannel's UDP port 8472 and for flannel's interfaces, such as cni0, can go, once you need no rollback",
     '  folder to keep   /home/.migrate, with the inventory. A rollback needs both',

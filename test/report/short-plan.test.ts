@@ -38,16 +38,14 @@ test('the phases show every interruption, and --verbose every step and finding',
   for (const { level, detail } of plan.findings) if (level === 'warns') expect(whole).toContain(detail)
 })
 
-test('a policy that would cut off DNS is corrected, and gives nothing more to read', async () => {
+test('a policy that has an ipBlock for everything needs no step, and gives nothing more to read', async () => {
   const spec = policySpecSchema.parse({
     podSelector: { matchLabels: { app: 'shop' } },
     policyTypes: ['Egress'],
     egress: [{ to: [{ ipBlock: { cidr: '0.0.0.0/0' } }] }],
   })
-  const plan = await homePlan(undefined, [{ namespace: 'web', name: 'out', spec }])
-  const text = planText(plan, { colour: false, width: 120, verbose: false })
-  expect(text).toContain('correct NetworkPolicies')
-  expect(text).toContain('add CiliumNetworkPolicies for nodes')
+  const plan = await homePlan(undefined, [{ namespace: 'web', name: 'out', spec }], { cilium: { version: '1.20.6' } })
+  expect(plan.steps.map(({ stepId }) => stepId).filter((id) => id.startsWith('policies-'))).toEqual(['policies-same'])
   expect(plan.findings.filter(({ id }) => id === 'policies-same')).toMatchObject([{ level: 'fine' }])
 })
 

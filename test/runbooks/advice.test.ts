@@ -198,20 +198,21 @@ const fromBlock = (cidr: string, port = 8080) =>
 const toBlock = (cidr: string) =>
   policy({ policyTypes: ['Egress'], egress: [{ to: [{ ipBlock: { cidr } }], ports: [{ port: 9100 }] }] })
 const podName = { 'statefulset.kubernetes.io/pod-name': 'db-0' }
+const withoutMode = cilium({ values: { policyCIDRMatchMode: [] } })
 const withoutFaults = cilium({ version: '1.19.6' })
 
 const ofPolicies: Case[] = (
   [
-    [
-      'corrections that are off',
-      'policies-same',
-      both(toBlock('192.168.77.0/24'), cilium({ correctPolicies: false })),
-      /IPv4/,
-    ],
-    ['egress to one node', 'policies-same', toBlock('192.168.77.14/32')],
+    ['egress to everything', 'policies-same', toBlock('0.0.0.0/0'), /IPv4/],
+    ['egress to one node, without a mode', 'policies-same', both(toBlock('192.168.77.14/32'), withoutMode)],
     ['egress to all nodes, by IPv4 alone', 'policies-same', toBlock('192.168.77.0/24'), dual],
     ["ingress from one node's tunnel", 'policies-same', fromBlock('10.42.2.0/32'), tunnel],
-    ["ingress from one node's own address", 'policies-same', fromBlock('192.168.77.13/32'), /host-gw/],
+    [
+      "ingress from one node's own address, without a mode",
+      'policies-same',
+      both(fromBlock('192.168.77.13/32'), withoutMode),
+      /host-gw/,
+    ],
     [
       'a label that Cilium ignores',
       'policies-same',

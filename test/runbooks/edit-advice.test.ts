@@ -201,7 +201,12 @@ test.each([
     'outside-clients:shop/it',
     [
       has(pod({ name: 'it', labels: { app: 'it' } })),
-      has(policy({ podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.0.0.0/8' } }] }] })),
+      has(
+        policy({
+          podSelector: {},
+          ingress: [{ from: [{ ipBlock: { cidr: '10.0.0.0/8' } }, { namespaceSelector: {} }] }],
+        }),
+      ),
       has(({ kube }) => kube.nodes.map((node, at) => Object.assign(node, { internalIp: `10.0.0.${at + 1}` }))),
       service({}, { selector: { app: 'it' } }),
     ],

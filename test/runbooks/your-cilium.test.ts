@@ -138,6 +138,7 @@ test("the last stage has the person's values and those for K3s, and nothing of t
     ...added,
     socketLB: { hostNamespaceOnly: true },
     defaultLBServiceIPAM: 'none',
+    policyCIDRMatchMode: ['nodes'],
     hubble: { ...usual.hubble, tls: { auto: { method: 'cronJob' } } },
   })
   expect(k3sValues(context).map(({ path }) => path)).toEqual([
@@ -146,6 +147,7 @@ test("the last stage has the person's values and those for K3s, and nothing of t
     'ipam.mode',
     'socketLB.hostNamespaceOnly',
     'defaultLBServiceIPAM',
+    'policyCIDRMatchMode',
     'hubble.tls.auto.method',
   ])
 })
@@ -173,6 +175,7 @@ test('beside kube-proxy, portmap stays under the name that running pods have', (
     'ipam.mode',
     'tunnelPort',
     'defaultLBServiceIPAM',
+    'policyCIDRMatchMode',
     'cni.chainingMode',
     'cni.configMap',
     'extraConfig.cni-config',

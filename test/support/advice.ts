@@ -1,10 +1,10 @@
 /** Does to the facts and the inventory what a finding advises, going by its words alone, as a person would. */
 import { parse } from 'yaml'
 import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
-import { backendOf } from '../../src/cluster/flannel/network.ts'
 import { firewallFamily } from '../../src/cluster/host/firewall.ts'
 import { namespacedName } from '../../src/cluster/pods/namespaced-name.ts'
 import { flowNameOf, workloadForKubectl, workloadTitle } from '../../src/cluster/pods/workload.ts'
+import { surveyOf } from '../../src/cluster/policies/survey.ts'
 import { matches } from '../../src/cluster/policies/verdict.ts'
 import { withValue } from '../../src/cluster/values/paths.ts'
 import type { Finding } from '../../src/engine/model.ts'
@@ -142,10 +142,7 @@ const files: Action[] = [
       else Object.assign(cilium, { [key]: parse(value) })
     },
   ],
-  [
-    /remove correctPolicies: false from the inventory/g,
-    ({ inventory: { cilium } }) => Object.assign(cilium, { correctPolicies: true }),
-  ],
+  [/That needs policyCIDRMatchMode: nodes/g, (scene) => writeValue(scene, 'policyCIDRMatchMode', ['nodes'])],
   [/cilium\.loadBalancerPool from the inventory/g, ({ inventory: { cilium } }) => delete cilium.loadBalancerPool],
   [/^remove ([\w.]+) from your values/g, (scene, path) => writeValue(scene, path, undefined)],
   [
@@ -259,12 +256,24 @@ const objects: Action[] = [
     },
   ],
   [/add an ipBlock for (\S+) to the policy/g, (scene, cidr) => addPeers(scene, [{ ipBlock: { cidr } }])],
-  [/cover every InternalIP of every node/g, (scene) => addPeers(scene, blocksFor(internalIps(scene)))],
   [
-    /by the first address of each of its pod ranges, or with host-gw by its InternalIP/g,
+    /each node's InternalIP to the rule|without a tunnel for its InternalIP|these addresses, add them to the rule's ipBlocks/g,
+    (scene) => addPeers(scene, blocksFor(internalIps(scene))),
+  ],
+  [
+    /both the former and the new address of each node.* only all of that range/g,
     (scene) => {
-      const ranges = scene.facts.kube.nodes.flatMap((node) => [node.podCidr, node.podCidr6])
-      addPeers(scene, blocksFor(backendOf(scene.facts) === 'host-gw' ? internalIps(scene) : ranges))
+      const former = blocksFor(scene.facts.kube.nodes.map(({ podCidr }) => podCidr))
+      addPeers(scene, [...former, { ipBlock: { cidr: scene.inventory.cilium.move.podCidr } }])
+    },
+  ],
+  [
+    /migrate policies -o FOLDER/g,
+    (scene) => {
+      const [{ facts, inventory }, own] = [scene, policyOf(scene)]
+      // Another finding of that policy may have had the same edit.
+      const edit = surveyOf(facts, inventory).edits.find(({ policy }) => policy === own)
+      if (edit) facts.kube.policies = facts.kube.policies.flatMap((one) => (one === own ? edit.edited : one))
     },
   ],
   [

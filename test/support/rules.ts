@@ -25,7 +25,7 @@ export function judgedIn(step, effects, now, run = {}) {
   )
 }
 
-export const moveInPlace = ['corrects-policies', 'installs-cilium', 'adopts-pods', 'switches-pods', 'ends-trial']
+export const moveInPlace = ['installs-cilium', 'adopts-pods', 'switches-pods', 'ends-trial']
 
 const someChange = { operation: 'backup.taken', target: 's1', change: {} }
 

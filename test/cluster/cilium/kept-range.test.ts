@@ -3,7 +3,7 @@ import { flannelAbsent, leftoversGone } from '../../../src/changes/cleanup/flann
 import { purgeOf } from '../../../src/changes/cleanup/purge.ts'
 import { noPodOnCilium, podsOnCilium } from '../../../src/cluster/cilium/carried-pods.ts'
 import { ciliumLinkOf, ciliumPodRange } from '../../../src/cluster/cilium/kept-range.ts'
-import { ciliumOf, ciliumWith } from '../../../src/cluster/policies/enforcers.ts'
+import { ciliumOf, ciliumOn, inRange } from '../../../src/cluster/policies/enforcers.ts'
 import { podsInRange, rangeLargeEnough, rangesFree } from '../../../src/cluster/values/pod-range-checks.ts'
 import { valuesSafe } from '../../../src/cluster/values/value-checks.ts'
 import { unmanagedPods } from '../../../src/evidence/diagnosis/unmanaged-pods.ts'
@@ -96,10 +96,10 @@ describe('pods on a kept range', () => {
   test('match the ipBlocks that they matched, where Cilium matches pods by address', () => {
     const settings = { version: '1.20.5', values: { policyCIDRMatchMode: ['pods'] } }
     const matches = (enforcer) =>
-      ['10.42.1.0/24', '10.42.2.0/24'].map((cidr) => enforcer.inRange('pod', '10.42.1.5', cidr))
-    expect(matches(ciliumWith({ ...settings, ...withPodCidr('keep') }))).toEqual([true, false])
-    expect(matches(ciliumWith({ ...settings, ...withPodCidr('10.52.0.0/16') }))).toEqual([false, false])
-    expect(matches(ciliumWith(keepInventory.cilium))).toEqual([false, false])
+      ['10.42.1.0/24', '10.42.2.0/24'].map((cidr) => inRange(enforcer, { role: 'pod', address: '10.42.1.5' }, cidr))
+    expect(matches(ciliumOn(someFacts(), { ...settings, ...withPodCidr('keep') }))).toEqual([true, false])
+    expect(matches(ciliumOn(someFacts(), { ...settings, ...withPodCidr('10.52.0.0/16') }))).toEqual([false, false])
+    expect(matches(ciliumOn(someFacts(), keepInventory.cilium))).toEqual([false, false])
     const facts = keptFacts()
     facts.kube.cilium.chart.version = '1.20.5'
     facts.kube.cilium.config['policy-cidr-match-mode'] = 'pods'

@@ -1,14 +1,15 @@
 import { expect, test } from 'vitest'
 import type { KubeObject } from '../../../src/access/kube/api.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { policiesCorrected } from '../../../src/cluster/policies/corrected.ts'
+import { policiesCorrected } from '../../../src/cluster/policies/earlier-releases/corrected.ts'
+import { correctionsToCome } from '../../../src/cluster/policies/earlier-releases/correction.ts'
+import { policyManifest } from '../../../src/cluster/policies/manifests.ts'
 import { CLUSTER } from '../../../src/engine/model.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
 import type { World } from '../../../src/model/steps/world.ts'
 import { noting } from '../../support/fake-guards.ts'
-import { someFacts, someInventory } from '../../support/some-facts.ts'
+import { someFacts } from '../../support/some-facts.ts'
 
-const { cilium } = someInventory
 const task = noting(new Map())
 
 /** Two policies for shop/web: one needs a second policy beside it, the other has to change itself. */
@@ -41,6 +42,23 @@ function aCluster(): Facts {
   return facts
 }
 
+/** The run of an earlier release, whose plan has the corrections for that cluster. */
+function aRun() {
+  const facts = aCluster()
+  const [byAddress, withException] = facts.kube.policies
+  const spec = policySpecSchema.parse({ ...byAddress.spec, ingress: [{ from: [{ namespaceSelector: {} }] }] })
+  const edited = structuredClone(withException)
+  edited.spec.ingress[0].from[1].ipBlock.except = ['172.16.1.0/24']
+  const corrections = [
+    { policy: 'shop/by-address', manifest: policyManifest({ ...byAddress, name: 'pods-in', spec }), replaces: null },
+    { policy: 'shop/with-exception', manifest: policyManifest(edited), replaces: policyManifest(withException) },
+  ]
+  return { facts, begun: { steps: [{ stepId: 'policies-corrected', tasks: [{ change: { corrections } }] }] } }
+}
+
+const changeIn = (facts: Facts) =>
+  policiesCorrected.diff(facts, CLUSTER, correctionsToCome(facts, aRun(), ['policies-corrected']))
+
 /** The API, whose policies the facts show. */
 function apiOf(facts: Facts) {
   const { policies } = facts.kube
@@ -63,7 +81,7 @@ function apiOf(facts: Facts) {
 test('adds and changes policies, finds nothing more to do, and undoes both', async () => {
   const facts = aCluster()
   const before = structuredClone(facts.kube.policies)
-  const change = policiesCorrected.diff(facts, CLUSTER, cilium)
+  const change = changeIn(facts)
   expect(change?.corrections.map(({ policy, replaces }) => [policy, replaces !== null])).toEqual([
     ['shop/by-address', false],
     ['shop/with-exception', true],
@@ -76,7 +94,7 @@ test('adds and changes policies, finds nothing more to do, and undoes both', asy
   await policiesCorrected.verify(world, CLUSTER, change, task)
   const byName = (list: Facts['kube']['policies']) => [...list].sort((a, b) => (a.name < b.name ? -1 : 1))
   expect(byName(predicted.kube.policies)).toEqual(byName(facts.kube.policies))
-  expect(policiesCorrected.diff(facts, CLUSTER, cilium)).toBeNull()
+  expect(changeIn(facts)).toBeNull()
   await policiesCorrected.undo.run(world, CLUSTER, change, task)
   expect(facts.kube.policies).toEqual(before)
 
@@ -88,4 +106,10 @@ test('adds and changes policies, finds nothing more to do, and undoes both', asy
   expect(facts.kube.policies.map(({ name }) => name)).toEqual(['by-address', 'with-exception'])
   expect(changed?.spec.ingress).toEqual([])
   expect([...notes.values()]).toEqual(['NetworkPolicy shop/with-exception was changed, and is left as it is'])
+})
+
+test.each([0, 1])('leaves out the correction of a policy that was edited since the plan: %i', (at) => {
+  const facts = aCluster()
+  facts.kube.policies[at].spec.ingress = []
+  expect(changeIn(facts)?.corrections).toMatchObject([{ policy: `shop/${facts.kube.policies[1 - at].name}` }])
 })

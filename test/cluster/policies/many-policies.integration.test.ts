@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
 import { policiesSame } from '../../../src/cluster/policies/checks.ts'
-import { someFacts, someInventory } from '../../support/some-facts.ts'
+import { noMode } from '../../support/ciliums.ts'
+import { someFacts } from '../../support/some-facts.ts'
 
 test('the owner of one namespace cannot make the comparison of policies take for ever', () => {
   const facts = someFacts()
@@ -22,7 +23,7 @@ test('the owner of one namespace cannot make the comparison of policies take for
     name: 'last',
     spec: policySpecSchema.parse({ egress: [{ to: [{ ipBlock: { cidr: '192.168.77.14/32' } }] }] }),
   })
-  const found = policiesSame(facts, someInventory)
+  const found = policiesSame(facts, noMode)
   // The comparison counts its steps, and says this when it has stopped at their limit.
   expect(found.some(({ detail }) => detail.startsWith('the policies of tenant were not compared completely'))).toBe(
     true,

@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest'
 import { policiesSame } from '../../../src/cluster/policies/checks.ts'
-import { corrected } from '../../../src/cluster/policies/corrections.ts'
 import { callersStayAdmitted, routedCallersAdmitted } from '../../../src/cluster/policies/node-port-calls.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { formerFlowsKept } from '../../../src/moves/flows/checks.ts'
@@ -9,6 +8,7 @@ import { localNodePortsLost } from '../../../src/moves/preflight/local-addresses
 import { checkedValues } from '../../../src/moves/stages/as-run.ts'
 import { withPresentWorkloads } from '../../../src/traffic/flows/recorder.ts'
 import { flag } from '../../runbooks/spoiled.ts'
+import { allModes, noMode } from '../../support/ciliums.ts'
 import { noKubeProxy, onCilium, wanting } from '../../support/hosts.ts'
 import { someInventory } from '../../support/some-facts.ts'
 import { stagesFit } from '../../support/stage-rules.ts'
@@ -107,7 +107,14 @@ describe('without kube-proxy', () => {
 })
 
 describe('in a move with a tunnel', () => {
-  const names = (facts) => callersStayAdmitted(facts, someInventory).flatMap(({ accept }) => accept)
+  const withoutMode = { ...someInventory, cilium: noMode }
+  const names = (facts, inventory = withoutMode) =>
+    callersStayAdmitted(facts, inventory).flatMap(({ accept }) => accept)
+
+  test('with the mode of a move, a range of the LAN loses only the calls that the other node masquerades', () => {
+    expect(names(afterDay(call, admitting(lan)), someInventory)).toEqual([])
+    expect(names(afterDay(call, admitting(lan), false), someInventory)).toEqual(['node-port-callers:shop/db'])
+  })
 
   test('such a call blocks if only a range of the LAN admits it', () => {
     expect(names(afterDay(call, admitting(lan)))).toEqual(['node-port-callers:shop/db'])
@@ -126,13 +133,12 @@ describe('in a move with a tunnel', () => {
     const ranges = (...cidrs: string[]) => cidrs.map((cidr) => ({ ipBlock: { cidr } }))
 
     test('block at a NodePort until the advice is followed', () => {
-      const [found] = callersStayAdmitted(quiet(lan), someInventory)
+      const [found] = callersStayAdmitted(quiet(lan), withoutMode)
       expect(found).toMatchObject({ level: 'blocks', accept: ['node-port-callers:shop/db'] })
       expect(found.detail).toMatch(/^programs on other nodes.* shop\/policy-0 admits/)
-      const advised = quiet(lan, ...ranges(...quiet().kube.nodes.map(({ podCidr }) => podCidr.replace('/24', '/32'))))
-      expect(found.fix).toContain('the first address of each of its pod ranges')
-      expect(names(advised)).toEqual([])
-      expect(policiesSame(advised, someInventory)).toMatchObject([{ level: 'fine' }])
+      expect(found.fix).toContain('needs policyCIDRMatchMode: nodes')
+      expect(names(quiet(lan), { ...someInventory, cilium: allModes })).toEqual([])
+      expect(policiesSame(quiet(lan), allModes)).toMatchObject([{ level: 'fine' }])
     })
 
     test('block at a host port', () => {
@@ -154,9 +160,9 @@ describe('in a move with a tunnel', () => {
 
     test('are admitted to a Service with Cluster only after it is Local', () => {
       const fix = (localOnly: boolean) =>
-        callersStayAdmitted(afterDay(others[0][1], admitting(lan), localOnly), someInventory)[0].fix
-      expect(fix(false)).toMatch(/^first set externalTrafficPolicy: Local on shop\/db.*Then let the rule/)
-      expect(fix(true)).toMatch(/^let the rule/)
+        callersStayAdmitted(afterDay(others[0][1], admitting(lan), localOnly), withoutMode)[0].fix
+      expect(fix(false)).toBe('set externalTrafficPolicy: Local on shop/db')
+      expect(fix(true)).toMatch(/needs policyCIDRMatchMode: nodes/)
     })
 
     test('lose nothing if the policy admits no other node, or everybody', () => {
@@ -174,7 +180,7 @@ describe('in a move with a tunnel', () => {
 })
 
 test('the end of the tunnel blocks for such a call, until a policy that admits the nodes admits the pod too', () => {
-  const nodes = cluster().kube.nodes.map(({ podCidr }) => ({ ipBlock: { cidr: podCidr.replace('/24', '/32') } }))
+  const nodes = cluster().kube.nodes.map(({ podCidr }) => ({ ipBlock: { cidr: podCidr.replace('/24', '/31') } }))
   const names = (row: string, ...from: object[]) => {
     const facts = afterDay(row, admitting(...from), false)
     return stagesFit(wanting({ routingMode: 'native' }, facts), facts)
@@ -212,15 +218,18 @@ describe('a later run on a Cilium that has replaced kube-proxy', () => {
     ipv4NativeRoutingCIDR: '10.42.0.0/16',
   }
   const dsr = { ...native, loadBalancer: { mode: 'dsr' } }
-  const nodes = cluster().kube.nodes.map(({ podCidr }) => ({ ipBlock: { cidr: podCidr.replace('/24', '/32') } }))
+  const nodes = cluster().kube.nodes.map(({ podCidr }) => ({ ipBlock: { cidr: podCidr.replace('/24', '/31') } }))
   const namesIn = (found) => found.flatMap(({ accept = [] }) => accept)
 
   function running(values: object, policies: object[] = [], row = call) {
-    const { kube, flows } = corrected(afterDay(row, policies, false), someInventory.cilium).facts
+    const { kube, flows } = afterDay(row, policies, false)
     const facts = { ...onCilium(values, flag('disable-kube-proxy', 'true')), formerFlows: flows }
     Object.assign(facts.kube, { pods: kube.pods, services: kube.services, policies: kube.policies })
-    facts.kube.cilium.corrections = kube.cilium.corrections
-    facts.kube.cilium.config = { ...facts.kube.cilium.config, 'kube-proxy-replacement': 'true' }
+    Object.assign(facts.kube.cilium.config, {
+      'kube-proxy-replacement': 'true',
+      ipam: 'kubernetes',
+      'policy-cidr-match-mode': 'nodes',
+    })
     return facts
   }
   const names = (start: object, end: object, policies: object[] = [], service = {}) => {

@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { z } from 'zod'
-import { cilium, type Enforcer, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
+import { type Enforcer, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
 import { type End, evaluatorOf } from '../../../src/cluster/policies/verdict.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
+import { plainCilium as cilium } from '../../support/ciliums.ts'
 
 /*
  * What connected on a real cluster, for each kind of policy that the two programs may read differently: every pod to two ports

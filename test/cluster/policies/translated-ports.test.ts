@@ -1,14 +1,11 @@
 import { describe, expect, test } from 'vitest'
-import { objectOf } from '../../../src/cluster/policies/correction.ts'
-import { afterMove, ciliumCorrections } from '../../../src/cluster/policies/corrections.ts'
 import { nodePortsSame } from '../../../src/cluster/policies/node-ports.ts'
 import { translatedPortsSame } from '../../../src/cluster/policies/translated-ports.ts'
 import { evaluatorOf } from '../../../src/cluster/policies/verdict.ts'
 import { lossFinder } from '../../../src/traffic/flows/by-policies.ts'
-import { someInventory } from '../../support/some-facts.ts'
+import { nodesOnly as cilium, inPlaceWith } from '../../support/ciliums.ts'
 import { cluster, recorded } from '../../traffic/flows/shop.ts'
 
-const { cilium } = someInventory
 const block = (cidr: string, ...except: string[]) => ({ ipBlock: { cidr, except } })
 const lan = block('192.168.77.0/24')
 const tcp = (port: number) => [{ protocol: 'TCP', port }]
@@ -43,50 +40,37 @@ function withServiceLb(facts) {
   return withHostPort(facts, names, { namespace: 'kube-system', owner: 'DaemonSet/svclb-db-1', labels })
 }
 
-const names = (facts, version = '1.19.7') =>
-  [
-    ...translatedPortsSame(facts, { ...someInventory, cilium: { ...cilium, version } }),
-    ...nodePortsSame(facts),
-  ].flatMap(({ accept = [] }) => accept)
+const names = (facts, version = '1.19.7', modes = ['nodes']) =>
+  [...translatedPortsSame(facts, inPlaceWith(version, modes)), ...nodePortsSame(facts)].flatMap(
+    ({ accept = [] }) => accept,
+  )
 
 describe("an egress rule for the nodes, at other nodes' NodePorts and host ports", () => {
-  const rules = (facts) => ciliumCorrections(facts, cilium).map(({ manifest }) => objectOf(manifest).spec.egress)
-  const atOthers = (...ports: string[]) => [
-    { toEntities: ['remote-node'], toPorts: [{ ports: ports.map((port) => ({ port, protocol: 'TCP' })) }] },
-  ]
-
-  test('gets a correction of its own', () => {
-    const facts = shop(egress({ to: [lan], ports: tcp(30_432) }))
-    expect(rules(facts)).toEqual([atOthers('30432')])
-    expect(names(facts)).toEqual([])
-    expect(rules(withHostPort(shop(egress({ to: [lan] })), ['s1', 's2'])).slice(1)).toEqual([atOthers('443', '30432')])
+  test.each([
+    ['all nodes', lan],
+    ['some nodes', block('192.168.77.12/32')],
+  ])('blocks only where Cilium matches no node: %s', (_, range) => {
+    const facts = shop(egress({ to: [range], ports: tcp(30_432) }))
+    expect([names(facts), names(facts, '1.19.7', [])]).toEqual([[], ['policy-closes:shop/policy-0']])
   })
 
-  test("it leaves out ServiceLB's ports, which the caller's node translates", () => {
-    expect(rules(withServiceLb(shop(egress({ to: [lan] })))).slice(1)).toEqual([atOthers('30432')])
-  })
-
-  test('a recorded call of another node stays, and one of the own node does not', () => {
-    const given = shop(egress({ to: [lan, app('db')] }))
-    const { facts } = afterMove(given, cilium)
+  test('recorded calls stay, of another node and of the own, unless Cilium matches no node', () => {
+    const facts = shop(egress({ to: [lan, app('db')] }))
     const pods = Map.groupBy(facts.kube.pods, ({ labels }) => `shop/${labels.app}`)
-    const [call] = recorded(['pod:shop/web at:192.168.77.12 6 30432 - 1 0'], given).flows
+    const [call] = recorded(['pod:shop/web at:192.168.77.12 6 30432 - 1 0'], facts).flows
     const own = { ...call, server: { kind: 'workload', name: 'shop/db' }, port: 8443, via: 'node', service: 'shop/db' }
-    const { ofRecorded } = lossFinder(facts, cilium, { ...cilium, isTrial: false }, pods)
-    expect(ofRecorded(call)).toBeNull()
-    expect(ofRecorded(own)?.why).toContain('calls a port of a node')
-  })
-
-  test('blocks if it names only some nodes', () => {
-    const policy = egress({ to: [block('192.168.77.12/32')], ports: tcp(30_432) })
-    expect(names(shop(policy))).toEqual(['policy-closes:shop/policy-0'])
+    const [matching, plain] = [cilium, inPlaceWith(cilium.version, [])].map(
+      (one) => lossFinder(facts, one, { ...one, isTrial: false }, pods).ofRecorded,
+    )
+    expect([matching(call), matching(own)]).toEqual([null, null])
+    expect(plain(own)?.why).toContain('calls a port of a node')
   })
 })
 
 describe('an egress rule for a port, at the own node', () => {
   const opens = ['policy-opens:shop/policy-0']
 
-  test.each([[[]], [[block('0.0.0.0/0')]]])('opens the pod behind a host port: %j', (to) => {
+  test.each([[[]], [[block('0.0.0.0/0'), lan]]])('opens the pod behind a host port: %j', (to) => {
     const policy = egress({ to, ports: tcp(443) })
     expect(names(withHostPort(shop(policy), ['s1']), '1.19.4')).toEqual(opens)
     expect(names(withHostPort(shop(policy), ['s1', 's2']))).toEqual([])
@@ -102,11 +86,11 @@ describe('an egress rule for a port, at the own node', () => {
 })
 
 describe("an egress rule for Traefik's port", () => {
-  const told = (facts) => translatedPortsSame(facts, { ...someInventory, cilium: { ...cilium, version: '1.19.7' } })
+  const told = (facts) => translatedPortsSame(facts, inPlaceWith('1.19.7', ['nodes']))
   const beside = (policy: object) => withServiceLb(shop(policy))
 
   test('blocks for a CronJob between two runs as it does while its pod runs', () => {
-    const policy = egress({ to: [block('0.0.0.0/0')], ports: tcp(443) })
+    const policy = egress({ to: [lan], ports: tcp(443) })
     expect(told(beside(policy))).toMatchObject([{ accept: ['policy-opens:shop/policy-0'] }])
     expect(told(beside({ ...policy, ...app('nightly') }))).toEqual(told(beside(policy)))
   })

@@ -5,9 +5,9 @@ import { parse } from 'yaml'
 import { z } from 'zod'
 import { namespace, pod, podFacts, policy } from '../../../src/access/kube/objects.ts'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { cilium } from '../../../src/cluster/policies/enforcers.ts'
 import { type End, type Flow, policyVerdict } from '../../../src/cluster/policies/verdict.ts'
 import type { Facts } from '../../../src/model/facts/facts.ts'
+import { plainCilium as cilium } from '../../support/ciliums.ts'
 
 type Kube = Pick<Facts['kube'], 'policies' | 'namespaces' | 'pods'>
 

@@ -3,6 +3,7 @@ import { parseYaml } from '../../../src/base/yaml-text.ts'
 import { valuesAtEnd } from '../../../src/cluster/values/ends.ts'
 import { ordinaryValues } from '../../../src/cluster/values/ordinary.ts'
 import { differences } from '../../../src/cluster/values/paths.ts'
+import { withMatchMode } from '../../../src/cluster/values/range-matching.ts'
 import { heldForWaves, restartingOneByOne, withoutPace } from '../../../src/cluster/values/routing-values.ts'
 import { ciliumValues, valuesText } from '../../../src/cluster/values/values.ts'
 import { CLUSTER } from '../../../src/engine/model.ts'
@@ -31,6 +32,7 @@ test('beside kube-proxy, a move ends on these values', () => {
     'ipam.mode',
     'k8sServiceHost',
     'k8sServicePort',
+    'policyCIDRMatchMode',
     'tunnelPort',
   ])
 })
@@ -95,11 +97,14 @@ test('another machine takes nothing of the move for a wish of the owner', () => 
     const chart = { by: 'helm-chart-object', version: '1.19.10', values } as const
     return installedSettings(inventory, facts, { chart, source: { repo: '' }, version: '1.19.10', isLast }, false)
   }
+  const moving = withMatchMode({ inventory, facts })
   const plain = { version: '1.19.10', install: 'helm-chart-object', tunnelPort: 8473, values: {} }
-  expect(found(valuesText(ciliumValues(inventory, facts, 'trial')), false)).toEqual(plain)
-  expect(found(valuesText(ciliumValues(inventory, facts, 'enforcing')), true)).toEqual(plain)
+  expect(found(valuesText(ciliumValues(moving, facts, 'trial')), false)).toEqual(plain)
+  expect(found(valuesText(ciliumValues(moving, facts, 'enforcing')), true)).toEqual(plain)
   expect(found(restartingOneByOne(valuesText(ordinary())), true)).toEqual(plain)
   expect(found(heldForWaves(valuesText(ordinary())), true)).toEqual(plain)
-  expect(found(heldForWaves(valuesText(ciliumValues(inventory, facts, 'trial'))), false)).toEqual(plain)
+  expect(found(heldForWaves(valuesText(ciliumValues(moving, facts, 'trial'))), false)).toEqual(plain)
+  // An earlier release has set no mode.
+  expect(found(valuesText(ciliumValues(inventory, facts, 'trial')), false).values).toEqual({ policyCIDRMatchMode: [] })
   expect(() => found(valuesText(ordinary()), false)).toThrow('does not have the values of a move in place')
 })

@@ -34,7 +34,7 @@ const owns = [
 
 function policiesOn(own) {
   const change = { after: { values: valuesText(former(own, 'enforcing')) } }
-  const begun = { steps: [{ stepId: 'policies-on', tasks: [{ target: CLUSTER, change }] }] }
+  const begun = { toolVersion: '0.1.0', steps: [{ stepId: 'policies-on', tasks: [{ target: CLUSTER, change }] }] }
   return installSteps['policies-on'].body({ inventory: inventoryWith(own), policies: 'open', begun })
 }
 

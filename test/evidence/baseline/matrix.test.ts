@@ -33,7 +33,11 @@ function cluster(list = pods): Facts {
       spec: spec({ podSelector: {}, policyTypes: ['Egress'], egress: [{ to: [peer('shop')] }] }),
     },
   ]
-  kube.nodes = ['n1', 'n2', 'n3'].map((name, index) => ({ name, internalIp: `192.0.2.${index + 1}` })) as never
+  kube.nodes = ['n1', 'n2', 'n3'].map((name, index) => ({
+    name,
+    internalIp: `192.0.2.${index + 1}`,
+    annotations: {},
+  })) as never
   for (const node of Object.values(facts.nodes)) {
     Object.assign(node, { network: { links: [] }, unit: { role: 'server' }, k3s: { flags: {} } })
   }
@@ -151,7 +155,7 @@ describe('the matrix', () => {
     })
     const asked = chooseMatrix(closed, all(closed)).filter(({ sort }) => sort === 'api')
     expect(asked.every(({ allowed }) => allowed)).toBe(true)
-    // Under Cilium, an ipBlock does not match the API: docs/policies.md#ipblock
+    // With Cilium's defaults, an ipBlock does not match the API: docs/policies.md#ipblock
     closed.kube.cilium = { daemonSet: {}, config: null } as never
     for (const node of Object.values(closed.nodes)) {
       node.k3s.flags['disable-network-policy'] = { value: 'true', from: 'config' } as never

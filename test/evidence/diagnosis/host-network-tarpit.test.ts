@@ -1,10 +1,11 @@
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { policySpecSchema } from '../../../src/access/kube/policy-spec.ts'
-import { cilium, type Enforcer, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
+import { type Enforcer, kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
 import { hostNetworkRules } from '../../../src/cluster/policies/host-network-rules.ts'
 import { policyVerdict } from '../../../src/cluster/policies/verdict.ts'
 import { diagnose } from '../../../src/evidence/diagnosis/diagnose.ts'
+import { plainCilium as cilium } from '../../support/ciliums.ts'
 import { tarpit } from './support/causes.ts'
 import { attempts, healthy, nodeOf, pod, works } from './support/evidence.ts'
 
@@ -84,7 +85,7 @@ describe('the fixes', () => {
   test("fix 2 allows the node's addresses under kube-router but not under Cilium, and says so", () => {
     for (const address of [own, ofTunnel]) expect(allowed(withManifest(1), [address], kubeRouter)).toBe(true)
     expect(allowed(withManifest(1), [own], cilium)).toBe(false)
-    expect(advice[1]?.warning).toContain('Cilium does not match nodes by ipBlock')
+    expect(advice[1]?.warning).toContain('Under Cilium, nodes send from other addresses')
   })
 
   test("fix 3 is a Cilium policy for nodes with the policy's ports, and says that Cilium alone is no fix", () => {

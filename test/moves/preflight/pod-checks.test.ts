@@ -136,8 +136,13 @@ test('names pods that may take long to end', () => {
 })
 
 test.each([
-  ['its address', [{ ipBlock: { cidr: '169.254.20.10/32' } }], ['policy-closes:shop/p']],
-  ['a range of all nodes, which the run corrects', [{ ipBlock: { cidr: '0.0.0.0/0' } }], undefined],
+  ['its address', [{ ipBlock: { cidr: '169.254.20.10/32' } }], undefined],
+  [
+    'a range without the node',
+    [{ ipBlock: { cidr: '0.0.0.0/0', except: ['192.168.0.0/16'] } }],
+    ['policy-closes:shop/p'],
+  ],
+  ['a range of all nodes', [{ ipBlock: { cidr: '0.0.0.0/0' } }], undefined],
   ['the port alone, as advised', [], undefined],
   ['no rule', [{ namespaceSelector: {} }], undefined],
 ])('a policy that allows NodeLocal DNSCache by %s', (_, to, names) => {
@@ -145,7 +150,7 @@ test.each([
   for (const { network } of Object.values(facts.nodes))
     network.links.push({ name: 'nodelocaldns', kind: 'dummy', up: false, addresses: ['169.254.20.10/32'] })
   policy({ podSelector: {}, policyTypes: ['Egress'], egress: [{ to, ports: [{ port: 53, protocol: 'UDP' }] }] })(facts)
-  const found = judged(['switches-pods', 'corrects-policies'], facts).find(({ id }) => id === 'node-local-dns')
+  const found = judged(['switches-pods'], facts).find(({ id }) => id === 'node-local-dns')
   expect(found.accept).toEqual(names)
 })
 

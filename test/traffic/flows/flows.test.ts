@@ -164,25 +164,31 @@ describe('the plan', () => {
   })
 
   test.each(['web', 'report'])('names the policy that allows %s only by its address', (client) => {
-    expect(
-      told([toDb.replace('web', client)], { facts: cluster([byAddress]), cilium: { correctPolicies: false } }),
-    ).toEqual([
+    expect(told([toDb.replace('web', client)], { facts: cluster([byAddress]) })).toEqual([
       expect.stringMatching(
-        `^blocks: shop/${client} -> shop/db:5432/tcp would stop: shop/policy-0 allows the flow today, but.* FIX remove correctPolicies`,
+        `^blocks: shop/${client} -> shop/db:5432/tcp would stop: shop/policy-0 allows the flow today, but.* FIX add a podSelector`,
       ),
     ])
   })
 
-  test('judges by the corrected policies, those of Cilium included', () => {
+  test('judges by the mode that the move sets', () => {
     const toApi = {
       podSelector: {},
       policyTypes: ['Egress'],
       egress: [{ to: [{ ipBlock: { cidr: '192.168.77.11/32' } }] }],
     }
-    expect(told([toDb, 'at:10.42.2.0 at:10.42.1.5 6 5432 - 1 0'], { facts: cluster([byAddress]) })).toEqual(isFine)
-    const call = (port: number) => told([`pod:shop/web at:192.168.77.11 6 ${port} - 1 0`], { facts: cluster([toApi]) })
-    expect(call(6443)).toEqual(isFine)
-    expect(call(22)).toEqual([expect.stringMatching(/^blocks: .* FIX let the rule's ipBlocks cover every InternalIP/)])
+    expect(
+      told([toDb, 'at:10.42.2.0 at:10.42.1.5 6 5432 - 1 0'], {
+        facts: cluster([byAddress]),
+        cilium: { version: '1.20.6' },
+      }),
+    ).toEqual(isFine)
+    const call = (values: object) =>
+      told(['pod:shop/web at:192.168.77.11 6 6443 - 1 0'], { facts: cluster([toApi]), cilium: { values } })
+    expect(call({})).toEqual(isFine)
+    expect(call({ policyCIDRMatchMode: [] })).toEqual([
+      expect.stringMatching(/^blocks: .* needs policyCIDRMatchMode: nodes/),
+    ])
   })
 
   test('leaves out what a policy has forbidden since, unless nothing enforces it', () => {

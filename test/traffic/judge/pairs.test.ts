@@ -78,7 +78,7 @@ describe('connectivity before and now', () => {
     const found = pairsKept(underPolicies('ok', byRange), underPolicies('timeout', byRange))
     expect(found.map(({ level }) => level)).toEqual(['fine', 'warns'])
     expect(found[1]?.detail).toBe(
-      'Cilium reads shop/p0 differently, as the plan announced. No answer now: shop/web-1:8080 (timeout from shop/web-0)',
+      'Cilium reads shop/p0 differently. No answer now: shop/web-1:8080 (timeout from shop/web-0)',
     )
   })
 
@@ -87,7 +87,7 @@ describe('connectivity before and now', () => {
     const matchingPods = (outcome: 'ok' | 'timeout', specs: readonly object[]) => {
       const now = underPolicies(outcome, specs)
       const config = { ipam: 'kubernetes', 'policy-cidr-match-mode': 'pods' }
-      Object.assign(now.kube.cilium, { config, chart: { version: '1.20.0', values: '' } })
+      Object.assign(now.kube.cilium, { config, chart: { version: '1.20.6', values: '' } })
       return now
     }
     expect(levels(underPolicies('refused', byRange), matchingPods('ok', byRange))).toEqual(['fine'])

@@ -15,7 +15,7 @@ function facts(...specs: [namespace: string, spec: unknown][]) {
     name: `p${at}`,
     spec: policySpecSchema.parse(spec),
   }))
-  const nodes = ['s1', 's2'].map((name, at) => ({ name, internalIp: `192.0.2.${at + 1}` }))
+  const nodes = ['s1', 's2'].map((name, at) => ({ name, internalIp: `192.0.2.${at + 1}`, annotations: {} }))
   const namespaces = ['shop', 'pay', 'kube-system'].map((name) => ({
     name,
     labels: { 'kubernetes.io/metadata.name': name },
@@ -73,7 +73,7 @@ test('for an ipBlock that contains pods, the verdicts of Cilium and of kube-rout
 test('the verdicts follow the settings of the Cilium that runs', () => {
   const base = facts(['shop', { podSelector: {}, ingress: [{ from: [{ ipBlock: { cidr: '10.42.0.0/16' } }] }] }])
   const config = { 'policy-cidr-match-mode': 'pods', 'cluster-pool-ipv4-cidr': '10.42.0.0/16' }
-  const kube = { ...base.kube, cilium: { ...base.kube.cilium, config, chart: { version: '1.20.0' } } }
+  const kube = { ...base.kube, cilium: { ...base.kube.cilium, config, chart: { version: '1.20.6' } } }
   const fromPods = chooseForEachPod({ ...base, kube } as typeof base, all).policies.filter(({ from }) =>
     from.includes('/'),
   )

@@ -175,3 +175,12 @@ describe('where policies forbid most connections', () => {
     expect(choosePairs(closed, [], 1, recorded)).toEqual(expect.arrayContaining(recorded))
   })
 })
+
+test('the pairs include several that only an ipBlock allows, however many others there are', () => {
+  const many = Array.from({ length: 40 }, (_, at) => ({ namespace: 'shop', name: `web-${at}`, node: `n${at % 2}` }))
+  const given = clusterFacts([...many, { namespace: 'pay', name: 'client', node: 'n0', ip: '10.42.9.9' }])
+  const ingress = [{ from: [{ podSelector: {} }, { ipBlock: { cidr: '10.42.9.9/32' } }] }]
+  given.kube.policies = [{ namespace: 'shop', name: 'p', spec: policySpecSchema.parse({ ingress }) }]
+  const byRange = choosePairs(given).filter(({ from, to }) => from === 'pay/client' && to.startsWith('shop/'))
+  expect(byRange.length).toBeGreaterThan(3)
+})

@@ -7,6 +7,7 @@ import { withTraces } from '../../../../src/evidence/baseline/observed/traces.ts
 import { diagnose } from '../../../../src/evidence/diagnosis/diagnose.ts'
 import { diagnosisText } from '../../../../src/report/diagnosis-text.ts'
 import { changeText } from '../../../../src/report/failures-text.ts'
+import { movedTo } from '../../../cluster/policies/shop.ts'
 import { attempts, fromMs, nodeOf, pod, policy, refused } from '../../diagnosis/support/evidence.ts'
 import { arriving, at, having, jobs, livesOf, nodes, opening, refusedOnS2, shop } from './some-traffic.ts'
 
@@ -88,6 +89,21 @@ test('a policy that forbids DNS to a pod that asks is a problem', () => {
   expect(found(having([opening('refused', asked)], evidence))).toEqual([
     'shop/cli -> kube-system/coredns:53/udp dns-forbidden',
   ])
+})
+
+test('a Cilium that drops what an ipBlock allows is the cause, with its remedy', () => {
+  const under = (mode: string) => {
+    const evidence = shop()
+    const { kube } = evidence.facts
+    const egress = [{ to: [{ ipBlock: { cidr: '0.0.0.0/0' } }] }]
+    kube.policies = [policy('shop', 'out', { podSelector: {}, policyTypes: ['Egress'], egress })]
+    kube.cilium = movedTo('1.20.6', [mode], evidence.facts).kube.cilium
+    for (const { k3s } of Object.values(evidence.facts.nodes)) k3s.flags['disable-network-policy'].value = 'true'
+    return having([silent], { ...evidence, series: [] })
+  }
+  expect(found(under('nodes'))).toEqual([`${name} range-unmatched`])
+  expect(text(under('nodes'))).toMatch(/To let shop\/out allow that, run migrate run --runbook after-update/)
+  expect(found(under('pods')).join()).not.toContain('range-unmatched')
 })
 
 test('a single lost packet is no problem, but it is not nothing', () => {
