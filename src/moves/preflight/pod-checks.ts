@@ -210,7 +210,7 @@ export const dnsCacheReached: Rule = {
     )
   }),
   reason:
-    "NodeLocal DNSCache answers on a dummy interface. Cilium takes that address for the node's own, which no `ipBlock` matches.",
+    "NodeLocal DNSCache answers on a dummy interface. Cilium takes that address for the node's own, so an `except` with any address of the node refuses it.",
   remedy: 'Add an egress rule that has port 53 and no `to`.',
   restsOn: { source: 'Cilium v1.19.6, pkg/datapath/tables/node_address.go' },
   examples: [
