@@ -59,7 +59,10 @@ export const policiesMeanTheSame: Rule = {
   examples: [
     {
       fires: { 'kube.policies+': toRange('10.42.0.0/16') },
-      remedy: { 'kube.policies.1.spec.egress.0.to.0.ipBlock.cidr': '0.0.0.0/0' },
+      remedy: {
+        'kube.policies.1.spec.egress.0.to.0.ipBlock': null,
+        'kube.policies.1.spec.egress.0.to.0.namespaceSelector': { matchLabels: {}, matchExpressions: [] },
+      },
     },
     { in: 'prepared', fires: { 'kube.policies+': toRange('0.0.0.0/0', ['10.42.0.0/16']) }, remedy: 'undo' },
   ],

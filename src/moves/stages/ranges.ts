@@ -1,7 +1,6 @@
 /** What a change of Cilium's values does to the ipBlocks of policies, and the stage that gives a moved cluster `policyCIDRMatchMode`. Pure. */
 import { parseYaml } from '../../base/yaml-text.ts'
 import { standingOf } from '../../cluster/cilium/standing.ts'
-import { sameConnections } from '../../cluster/policies/checks.ts'
 import { compareAll } from '../../cluster/policies/differences.ts'
 import { blocksOf } from '../../cluster/policies/ends.ts'
 import { ciliumOn, runningSettings } from '../../cluster/policies/enforcers.ts'
@@ -13,7 +12,7 @@ import { choosesMatchMode, matchMode, matchModesIn, matchModesOf } from '../../c
 import { edited } from '../../cluster/values/routing-values.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { firstFew } from '../../model/steps/finding.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
 import type { Stage } from './stage.ts'
 
 /** null: Cilium has the value, its owner has chosen another, or a tool of the owner applies its values. */
@@ -43,7 +42,7 @@ const lanOnly = {
 }
 
 export const rangesKeepMeaning: Rule = {
-  checks: [sameConnections],
+  checks: [about('ranges-keep-meaning', 'ipBlocks allow the same connections with the new values')],
   accepts: {
     'policy-opens:NAMESPACE/NAME': "that NetworkPolicy's `ipBlock` allows more with the new values",
     'policy-closes:NAMESPACE/NAME': "that NetworkPolicy's `ipBlock` allows less with the new values",

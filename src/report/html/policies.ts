@@ -1,5 +1,5 @@
-import { whyDifferent } from '../../cluster/policies/reasons.ts'
 import type { PolicyDifference } from '../../cluster/policies/compare.ts'
+import { whyDifferent } from '../../cluster/policies/reasons.ts'
 import { folded, html, htmlTable, type Markup } from './html.ts'
 import type { ReportData } from './report-data.ts'
 
