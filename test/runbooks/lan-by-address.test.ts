@@ -21,9 +21,17 @@ const fromLan: RecordedFlow = {
   ...{ protocol: 'tcp', port: 5432, via: 'external-address', service: 'shop/db' },
   ...{ masqueraded: true, answered: true, firstMs: 0, lastMs: 0 },
 }
+/** Its ipBlocks match pods, and 0.0.0.0/0 has the nodes. */
+const version = '1.20.6'
 const pool = 'kubeProxyReplacement: true\nl2announcements: {enabled: true}\n'
 
-async function cluster({ localOnly = false, cidr = '192.168.77.0/24', values = pool, flows = [fromLan] } = {}) {
+async function cluster({
+  localOnly = false,
+  cidr = '192.168.77.0/24',
+  values = pool,
+  flows = [fromLan],
+  version = keepInventory.cilium.version,
+} = {}) {
   const db = balanced('shop/db', address)
   const facts = structuredClone(await factsWith(...usual, db, announcedBySpeaker(db)))
   const [labels, ports] = [{ app: 'db' }, [{ protocol: 'TCP', port: 5432, targetPort: 5432, nodePort: 30_432 }]]
@@ -34,6 +42,7 @@ async function cluster({ localOnly = false, cidr = '192.168.77.0/24', values = p
   facts.kube.policies = [{ ...named, name: 'lan', spec: policySpecSchema.parse(spec) }]
   facts.flows = { fromMs: 0, untilMs: 1, goesOnUntilMs: null, flows, cronJobs: {}, leftOut: [] }
   const inventory = structuredClone(keepInventory)
+  inventory.cilium.version = version
   inventory.cilium.wanted = parseValuesFile(Buffer.from(values), 'v.yaml')
   return { facts, inventory }
 }
@@ -62,7 +71,7 @@ const outcome = ({ facts, inventory }: { facts: Facts; inventory: Inventory }) =
 })
 
 describe('one round of advice leaves the Service Local, and with MetalLB', () => {
-  // The LAN has the nodes too, which would lose the NodePort.
+  // The LAN has the nodes too, which would lose a NodePort that masquerades them.
   const ofNodes = 'policies-node-ports'
   test.each([
     [
@@ -71,11 +80,11 @@ describe('one round of advice leaves the Service Local, and with MetalLB', () =>
       [ofNodes, 'policies-node-ports', 'flows-kept', 'addresses-reached'],
     ],
     ['without a recording', { flows: [] }, [ofNodes, 'policies-node-ports', 'addresses-reached']],
-    ['from Local', { localOnly: true }, [ofNodes, 'addresses-reached']],
+    ['from Local', { localOnly: true }, ['addresses-reached']],
     [
       'where the values only ask for DSR',
       { localOnly: true, values: `${pool}loadBalancer: {mode: dsr}` },
-      [ofNodes, 'addresses-reached'],
+      ['addresses-reached'],
     ],
   ])('%s', async (_, given, blockers) => {
     const context = await cluster(given)
@@ -92,13 +101,13 @@ test('once Cilium runs with DSR, the Service goes to Cluster, and its address mo
 })
 
 test('a policy for everybody needs no client address, so the Service goes to Cluster', async () => {
-  const context = await cluster({ localOnly: true, cidr: '0.0.0.0/0' })
+  const context = await cluster({ localOnly: true, cidr: '0.0.0.0/0', version })
   expect(followed(context)).toEqual(['addresses-reached'])
   expect(outcome(context)).toEqual({ isLocal: false, movesAddresses: true })
 })
 
 test('a client that gets in only as the node that masquerades it is named, and so is what admits it afterwards', async () => {
-  const context = await cluster({ cidr: '10.42.0.0/16', values: 'hubble: {enabled: true}' })
+  const context = await cluster({ cidr: '10.42.0.0/16', values: 'hubble: {enabled: true}', version })
   expect(followed(context)).toEqual(['policies-node-ports', 'flows-kept'])
   expect(outcome(context).isLocal).toBe(true)
 })
@@ -118,7 +127,7 @@ test.each([
   ['everything', { ipBlock: { cidr: '0.0.0.0/0' } }, ['fine']],
 ])('a recorded call of a NodePort, by a pod that may reach %s', async (_, peer, levels) => {
   const client = { kind: 'workload', name: 'shop/caller' } as const
-  const context = await cluster({ values: '{}', flows: [{ ...fromLan, client, via: 'node' }] })
+  const context = await cluster({ values: '{}', version, flows: [{ ...fromLan, client, via: 'node' }] })
   const { kube } = context.facts
   kube.pods.push({ ...kube.pods[0], namespace: 'shop', name: 'caller', ip: '10.42.0.51' })
   const spec = policySpecSchema.parse({ policyTypes: ['Egress'], egress: [{ to: [peer] }] })

@@ -85,7 +85,7 @@ test('a move in place lets Fleet go on', () => {
   expect(found).toMatchObject([{ level: 'fine' }])
 })
 
-describe('a policy that the run must edit', () => {
+describe('a policy that needs an edit', () => {
   const blocks = (except) => [
     { cidr: '172.16.0.0/12', except: ['172.16.1.0/24'] },
     { cidr: '172.16.0.0/20', except },
@@ -104,11 +104,11 @@ describe('a policy that the run must edit', () => {
     (kind) => {
       const manager = { kind, namespace: 'cd', name: 'apps' }
       expect(told(manager)).toMatchObject([
-        { level: 'blocks', accept: ['policy-opens:shop/p'], detail: expect.stringMatching(/apps would undo that/) },
+        { level: 'blocks', accept: ['policy-opens:shop/p'], fix: expect.stringContaining('migrate policies -o') },
       ])
       expect(told(manager, ['172.16.1.0/24'])).toEqual([])
     },
   )
 
-  test('is edited if no tool deploys it', () => expect(told(undefined)).toEqual([]))
+  test('blocks if no tool deploys it too', () => expect(told(undefined)).toMatchObject([{ level: 'blocks' }]))
 })
