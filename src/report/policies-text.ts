@@ -31,7 +31,7 @@ export const policiesSchema = z.object({
   unchanged: z.number().describe('Connections that a policy restricts, and that kube-router and Cilium treat alike.'),
   incomplete: z.array(z.string()).describe('Namespaces that were not compared completely.'),
   corrections: z
-    .array(z.object({ policy: z.string(), apply: z.literal('before'), name: z.string(), manifest: z.string() }))
+    .array(z.object({ policy: z.string(), apply: z.enum(['before']), name: z.string(), manifest: z.string() }))
     .describe('Your policies with the edits that end their differences. No run applies them.'),
   findings: z.array(printedFindingSchema).describe('What an earlier release has left in the cluster.'),
 })
