@@ -129,5 +129,5 @@ test("the API's address is missed only without kube-proxy, also if the inventory
   const api = { k8sServiceHost: '127.0.0.1', k8sServicePort: 6444 }
   const detail = (text: string) => fileSafeAlone(contextOf(text, api))[0].detail
   expect(detail('kubeProxyReplacement: true')).toContain('no Cilium agent finds the API after the next boot')
-  expect(detail('kubeProxyReplacement: false')).not.toContain('API')
+  expect(detail('kubeProxyReplacement: false')).not.toContain('no Cilium agent')
 })

@@ -29,14 +29,14 @@ describe("a pod's flow to a further address of a node", () => {
   }
 
   test.each([{}, { link: 'tailscale0', kind: 'tun' }, { link: 'dns0', kind: 'dummy' }, { node: 's2', client: 'job' }])(
-    'blocks if only that address is allowed: %j',
+    'blocks if only 0.0.0.0/0 allows it, which this release does not match with nodes: %j',
     (where) =>
-      expect(asking([`${address}/32`], where)).toEqual([
+      expect(asking(['0.0.0.0/0'], where)).toEqual([
         expect.stringMatching(/^blocks: .* -> 100.64.0.0\/24:53\/udp .*Cilium takes 100.64.0.7 for the node s\d/),
       ]),
   )
 
-  test.each([[[`${address}/32`, '192.168.77.0/24']], [['0.0.0.0/0']]])('is fine if %j has the nodes too', (cidrs) =>
+  test.each([[[`${address}/32`, '192.168.77.0/24']], [[`${address}/32`]]])('is fine if %j has that address', (cidrs) =>
     expect(asking(cidrs)).toEqual(isFine),
   )
 

@@ -13,7 +13,7 @@ test.each([
   facts.nodes.s1.unit.role = 'server'
   Object.assign(facts.kube, {
     cilium: { chart: null, config: null, daemonSet: null, nodes: [] },
-    nodes: ['s1', 'a1'].map((name, at) => ({ name, internalIp: `192.0.2.${at + 1}`, labels: {} })),
+    nodes: ['s1', 'a1'].map((name, at) => ({ name, internalIp: `192.0.2.${at + 1}`, labels: {}, annotations: {} })),
     services: [{ namespace: 'default', name: 'kubernetes', clusterIp: '10.43.0.1', selector: {}, ports: [] }],
     policies: [{ namespace: 'shop', name: 'p', spec: policySpecSchema.parse({ policyTypes: ['Egress'], egress }) }],
   })
