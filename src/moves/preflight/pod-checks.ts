@@ -206,11 +206,11 @@ export const dnsCacheReached: Rule = {
       )
     return here.unsure(
       `NodeLocal DNSCache runs on ${firstFew(caching.map(({ name }) => name))}. The move was never tested with NodeLocal DNSCache`,
-      'allow DNS to the nodes in your policies: under Cilium, no ipBlock matches the address of the cache. Test DNS after the run',
+      'allow DNS to the nodes in your policies: Cilium takes the address of the cache for the node. Test DNS after the run',
     )
   }),
   reason:
-    "NodeLocal DNSCache answers on a dummy interface. Cilium takes that address for the node's own, which no `ipBlock` matches.",
+    "NodeLocal DNSCache answers on a dummy interface. Cilium takes that address for the node's own, so an `except` with any address of the node refuses it.",
   remedy: 'Add an egress rule that has port 53 and no `to`.',
   restsOn: { source: 'Cilium v1.19.6, pkg/datapath/tables/node_address.go' },
   examples: [

@@ -10,7 +10,7 @@ import { lackingValues } from '../../cluster/values/node-addresses.ts'
 import { edited, markedFor, markOf } from '../../cluster/values/routing-values.ts'
 import { bind, CLUSTER, type Operation, type TaskContext } from '../../engine/model.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { type StepTable, withTraits } from '../../model/steps/declare.ts'
+import { type PlanningContext, type StepTable, withTraits } from '../../model/steps/declare.ts'
 import { minutes, onCluster } from '../../model/steps/step.ts'
 import { readKube, type World } from '../../model/steps/world.ts'
 import { agentRestartMs } from '../waves/agents.ts'
@@ -60,6 +60,12 @@ const nodesReachable: Operation<Facts, World, ReleaseRef, Change> = {
     },
   },
 }
+
+/** The release's values after that step. */
+export const valuesOnceReachable = (context: PlanningContext): string =>
+  nodesReachable.diff(context.facts, CLUSTER, releaseOf(context))?.after ??
+  context.facts.kube.cilium.chart?.values ??
+  ''
 
 export const nodesReachableSteps = {
   'nodes-reachable': withTraits({ undoneIn: 'stages' }, (context) =>

@@ -1,7 +1,6 @@
 /** What a change of Cilium's values does to the ipBlocks of policies, and the stage that gives a moved cluster `policyCIDRMatchMode`. Pure. */
 import { parseYaml } from '../../base/yaml-text.ts'
 import { standingOf } from '../../cluster/cilium/standing.ts'
-import { sameConnections } from '../../cluster/policies/checks.ts'
 import { compareAll } from '../../cluster/policies/differences.ts'
 import { blocksOf } from '../../cluster/policies/ends.ts'
 import { ciliumOn, runningSettings } from '../../cluster/policies/enforcers.ts'
@@ -13,16 +12,20 @@ import { choosesMatchMode, matchMode, matchModesIn, matchModesOf } from '../../c
 import { edited } from '../../cluster/values/routing-values.ts'
 import type { Rule } from '../../model/rules/rule.ts'
 import type { PlanningContext } from '../../model/steps/declare.ts'
-import { firstFew } from '../../model/steps/finding.ts'
+import { about, firstFew } from '../../model/steps/finding.ts'
+import { valuesOnceReachable } from './nodes-reachable.ts'
 import type { Stage } from './stage.ts'
 
 /** null: Cilium has the value, its owner has chosen another, or a tool of the owner applies its values. */
-export function rangesStage({ inventory, facts }: PlanningContext): Stage | null {
+export function rangesStage(context: PlanningContext): Stage | null {
+  const { inventory, facts } = context
   const { chart } = facts.kube.cilium
   if (chart === null || standingOf(facts).cilium?.manager || choosesMatchMode(inventory.cilium)) return null
   if (howToMatch(facts).value === undefined) return null
-  const presetText = edited(chart.values, { [matchMode]: matchModesOf(runningSettings(facts).version) })
-  const [before, values] = [parseYaml(chart.values) ?? {}, parseYaml(presetText)]
+  // In after-update, that step comes first.
+  const former = valuesOnceReachable(context)
+  const presetText = edited(former, { [matchMode]: matchModesOf(runningSettings(facts).version) })
+  const [before, values] = [parseYaml(former) ?? {}, parseYaml(presetText)]
   return { id: 'ranges', title: 'An ipBlock matches pods and nodes', before, values, presetText, isTested: true }
 }
 
@@ -43,14 +46,14 @@ const lanOnly = {
 }
 
 export const rangesKeepMeaning: Rule = {
-  checks: [sameConnections],
+  checks: [about('ranges-keep-meaning', 'ipBlocks allow the same connections with the new values')],
   accepts: {
     'policy-opens:NAMESPACE/NAME': "that NetworkPolicy's `ipBlock` allows more with the new values",
     'policy-closes:NAMESPACE/NAME': "that NetworkPolicy's `ipBlock` allows less with the new values",
   },
   about: ['applies-your-values'],
   step: 'policies-same',
-  reads: ['kube', 'unit', 'k3s', 'host', 'network'],
+  reads: ['kube', 'installation', 'unit', 'k3s', 'host', 'network'],
   onlyAtStart: true,
   when: (run) => !run.isIncident && run.facts.kube.policies.flatMap(blocksOf).length > 0,
   find(now, run, here) {
