@@ -77,7 +77,7 @@ export function podFor({ kube }: Facts, namespace: string, selector: LabelSelect
   return sample && matches(selector, labels) ? [standIn(sample, namespace, '(a later pod)', labels)] : []
 }
 
-const isTwoWay = (policy: Policy): boolean => typesOf(policy.spec).length > 1 && placedRules(policy).length > 0
+export const isTwoWay = (policy: Policy): boolean => typesOf(policy.spec).length > 1 && placedRules(policy).length > 0
 
 /** As its pods would declare them. The numbers are made up. */
 const namedPortsOf = (policy: Policy): NonNullable<KubePod['containerPorts']> =>

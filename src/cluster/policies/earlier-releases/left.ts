@@ -12,7 +12,7 @@ import { comparePolicies } from '../compare.ts'
 import { ciliumOf, type Enforcer } from '../enforcers.ts'
 import { ciliumNetworkPolicy, networkPolicy } from '../manifests.ts'
 import { howToMatch, withAllModes } from '../running.ts'
-import { withoutPods, withStandIns } from '../waiting.ts'
+import { isTwoWay, withoutPods, withStandIns } from '../waiting.ts'
 
 /** The Cilium that runs, and the addresses by which it sees each node. */
 export const judgedBy = ['kube', 'installation', 'unit', 'k3s', 'host', 'network'] as const
@@ -47,8 +47,9 @@ function needlessUnder(facts: Facts, cilium: Enforcer): Left[] {
   const all = correctionsLeft(facts.kube)
   if (all.length === 0) return []
   const { forNodes: _, ...plain } = cilium
-  // A CronJob between two runs depends on its corrections too.
-  const withIdle = withStandIns(facts, withoutPods(facts, facts.kube.policies))
+  // A CronJob between two runs depends on its corrections too, and so does a second pod of a workload that has one now.
+  const { policies } = facts.kube
+  const withIdle = withStandIns(facts, [...new Set([...withoutPods(facts, policies), ...policies.filter(isTwoWay)])])
   const { differences, incomplete } = comparePolicies(withIdle, { ...plain, skipsCorrections: true }, cilium)
   const needing = new Set([...incomplete, ...differences.map(({ policy }) => policy.split('/')[0])])
   return all.filter(({ namespace }) => !needing.has(namespace))
