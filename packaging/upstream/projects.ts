@@ -48,7 +48,7 @@ export const cilium: Project = {
   traits: traitsOf(ofCilium),
   newest: ofCilium.series.map(({ newest }) => newest),
   oldest: '1.15.0',
-  tested: 'v1.19.6',
+  tested: 'v1.20.6',
   dependencies: [
     {
       paths: [

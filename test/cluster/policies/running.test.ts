@@ -115,6 +115,30 @@ describe('the corrections of an earlier release', () => {
     expect([idle(['nodes']), idle(both)]).toEqual([['p0-nodes'], ['p0-pods-in', 'p0-nodes']])
   })
 
+  test('that only a second pod would need stay too', () => {
+    const own = { podSelector: { matchLabels: { app: 'web' } } }
+    const given = shop({ ...to([own]), policyTypes: ['Ingress', 'Egress'] }, from(own))
+    given.kube.policies[1].isCorrection = true
+    given.kube.pods = given.kube.pods.filter(({ namespace, node }) => namespace !== 'shop' || node === 's1')
+    expect(needless(movedTo('1.20.6', both, given))).toEqual([])
+  })
+
+  test("the stage keeps the value that after-update has set before it, for ServiceLB's addresses", () => {
+    const facts = corrected('1.20.6', [])
+    const [{ internalIp }] = facts.kube.nodes
+    const ports = [{ protocol: 'TCP', port: 80, nodePort: 30_080 }]
+    facts.kube.services.push({
+      namespace: 'shop',
+      name: 'web',
+      type: 'LoadBalancer',
+      selector: {},
+      ports,
+      addresses: [internalIp],
+    })
+    const { before, values } = rangesStage(wanting(null, facts))
+    expect([before.defaultLBServiceIPAM, values.defaultLBServiceIPAM]).toEqual(['none', 'none'])
+  })
+
   test('on an older one, the upgrade and the edits are named, and the edits help', () => {
     const facts = corrected('1.19.6', [])
     expect(correctionsCanGo(facts, someInventory)).toMatchObject([
