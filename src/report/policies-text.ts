@@ -33,7 +33,9 @@ export const policiesSchema = z.object({
   corrections: z
     .array(z.object({ policy: z.string(), apply: z.enum(['before']), name: z.string(), manifest: z.string() }))
     .describe('Your policies with the edits that end their differences. No run applies them.'),
-  findings: z.array(printedFindingSchema).describe('What an earlier release has left in the cluster.'),
+  findings: z
+    .array(printedFindingSchema)
+    .describe('What differs at NodePorts, host ports and load balancers, and what an earlier release has left.'),
 })
 
 interface Compared extends Survey {

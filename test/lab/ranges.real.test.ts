@@ -82,8 +82,8 @@ const namedBy = async (one: Operator): Promise<string[]> =>
     connections.map((connection) => `${effect} ${connection}`),
   )
 
-/** A range with the pods' gateway opens the pod's own node. */
-const opening = ['to-pods', 'to-ten'].map((one) => `policy-opens:${space}/${one}`)
+/** A range with the pods' gateway opens the pod's own node. One with the nodes opens the NodePorts and host ports there. */
+const opening = ['to-all-but-pods', 'to-lan', 'to-pods', 'to-ten'].map((one) => `policy-opens:${space}/${one}`)
 const ownNodes = () => [
   `to-pods -> ${lab.nodes[1].address}`,
   `to-ten -> ${lab.nodes[0].address}`,

@@ -2,6 +2,7 @@
 import type { Finding } from '../../engine/model.ts'
 import type { Inventory } from '../../inventory/schema.ts'
 import type { Facts } from '../../model/facts/facts.ts'
+import { withAccepted } from '../../model/steps/finding.ts'
 import { isInTrial, isMigrated } from '../cilium/standing.ts'
 import { withMatchMode } from '../values/range-matching.ts'
 import { isEnded } from './checks.ts'
@@ -14,6 +15,7 @@ import { ciliumOn, runningSettings } from './enforcers.ts'
 import { inFlannelRanges } from './node-addresses.ts'
 import { whyDifferent } from './reasons.ts'
 import { howToMatch, isUnmatched, remedyFor } from './running.ts'
+import { translatedPortsSame } from './translated-ports.ts'
 
 export interface Survey extends PolicyComparison {
   /** The release that carries the pods. Absent: they are on flannel. */
@@ -21,6 +23,7 @@ export interface Survey extends PolicyComparison {
   differences: (PolicyDifference & { why: string; fix: string })[]
   /** Those after which no policy needs a correction of an earlier release either. */
   edits: Edit[]
+  /** What differs at NodePorts, host ports and load balancers, and what an earlier release has left. */
   findings: Finding[]
 }
 
@@ -37,6 +40,7 @@ export function surveyOf(given: Facts, inventory: Inventory): Survey {
     if (lacksMode && isUnmatched(one)) return { ...one, why, fix: remedyFor(facts, [one.policy]) }
     return { ...one, why, fix: isEnded(edits, one) ? 'apply the edit below' : fix }
   })
-  const findings = [...admissionGone(facts.kube), ...correctionsGone(given, inventory)]
+  const atPorts = isRunning ? [] : translatedPortsSame(facts, cilium).map((one) => withAccepted(one, inventory.accept))
+  const findings = [...atPorts, ...admissionGone(facts.kube), ...correctionsGone(given, inventory)]
   return { ...comparison, differences, edits, findings, ...(isRunning && { running: cilium.version }) }
 }
