@@ -209,6 +209,8 @@ export const kubeSchema = z.object({
         observed: z.number(),
         /** RollingUpdate or OnDelete; absent in facts of an older version. */
         strategy: z.string().exactOptional(),
+        /** The tag of the agents' image. Absent: it is no version, or facts of an older version. */
+        version: z.string().exactOptional(),
       })
       .nullable(),
     agents: z.array(

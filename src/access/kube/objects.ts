@@ -1,3 +1,4 @@
+import semver from 'semver'
 import { z } from 'zod'
 import { listOf } from '../../base/nesting.ts'
 import { reportedIp } from '../reported-ip.ts'
@@ -167,9 +168,19 @@ export function editedKeys({ metadata: { managedFields }, data }: z.infer<typeof
   return installed.size === 0 ? [] : Object.keys(data).filter((key) => edited.has(`f:${key}`))
 }
 
+const podTemplate = z.object({ spec: z.object({ containers: z.array(z.object({ image: z.string() })) }) })
+
+/** The tag of a DaemonSet's first image, if that is a version. */
+export function imageVersionOf(spec: unknown): string | null {
+  const [first] = z.object({ template: podTemplate }).safeParse(spec).data?.template.spec.containers ?? []
+  return semver.valid(first?.image.split('@')[0]?.split(':').at(-1) ?? null)
+}
+
 export const daemonSet = z.object({
   metadata: z.object({ generation: count }),
-  spec: z.object({ updateStrategy: z.object({ type: z.string().nullish() }).nullish() }).nullish(),
+  spec: z
+    .object({ updateStrategy: z.object({ type: z.string().nullish() }).nullish(), template: z.unknown().optional() })
+    .nullish(),
   // A new DaemonSet has no status until its controller has seen it.
   status: z
     .object({

@@ -130,6 +130,7 @@ async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.
   const agents = pods.filter(
     (pod) => pod.metadata.namespace === 'kube-system' && pod.metadata.labels['k8s-app'] === 'cilium',
   )
+  const version = objects.imageVersionOf(daemonSet?.spec)
   const editedKeys = config ? objects.editedKeys(config) : []
   return {
     chart,
@@ -142,6 +143,7 @@ async function readCilium(api: KubeApi, listing: Promise<z.infer<typeof objects.
       generation: daemonSet.metadata.generation,
       observed: daemonSet.status.observedGeneration,
       strategy: daemonSet.spec?.updateStrategy?.type ?? 'RollingUpdate',
+      ...(version && { version }),
     },
     agents: agents.flatMap((pod) => {
       const { name, node, ready, startedMs, waiting, restarts } = objects.podFacts(pod)

@@ -4,6 +4,7 @@ import { z } from 'zod'
 import type { KubeApi, KubeObject } from '../../access/kube/api.ts'
 import { readHelmRelease } from '../../access/kube/helm-release.ts'
 import { managerSchema, managersOf } from '../../access/kube/managed-by.ts'
+import { imageVersionOf } from '../../access/kube/objects.ts'
 import { listOf } from '../../access/kube/read.ts'
 import { MigrateError } from '../../base/errors.ts'
 import { inPackedChart } from '../../inventory/chart-images.ts'
@@ -41,9 +42,6 @@ declare module '../../model/facts/facts.ts' {
 
 const text = z.string().nullish()
 const chartSpec = z.object({ version: text, valuesContent: text, chartContent: text }).catch({})
-const agentSpec = z.object({
-  template: z.object({ spec: z.object({ containers: z.array(z.object({ image: z.string() })) }) }),
-})
 const policy = z.object({
   metadata: z.object({ name: z.string(), namespace: text, labels: z.record(z.string(), z.string()).nullish() }),
 })
@@ -53,11 +51,6 @@ export function declaredBy(helmChart: KubeObject): NonNullable<Installation['dec
   const about = chartContent && inPackedChart(Buffer.from(chartContent, 'base64'), 'Chart.yaml')
   const packedVersion = /^version: ["']?([\w.+-]+)/m.exec(about ?? '')?.[1]
   return { version: semver.valid(packedVersion ?? version ?? null), values: valuesContent ?? '' }
-}
-
-function agentVersionOf(daemonSet: KubeObject | null): string | null {
-  const [agent] = agentSpec.safeParse(daemonSet?.spec).data?.template.spec.containers ?? []
-  return semver.valid(agent?.image.split('@')[0]?.split(':').at(-1) ?? null)
 }
 
 async function read(api: KubeApi): Promise<Installation> {
@@ -77,7 +70,7 @@ async function read(api: KubeApi): Promise<Installation> {
     declared: helmChart ? declaredBy(helmChart) : deployed,
     deployed,
     ...(chartConfig && { chartConfig }),
-    agentVersion: agentVersionOf(daemonSet),
+    agentVersion: imageVersionOf(daemonSet?.spec),
     manager: managers.find(({ kind }) => kind !== 'Helm') ?? null,
     policies: policies
       .flat()

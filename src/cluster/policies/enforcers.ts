@@ -93,8 +93,8 @@ export function ciliumOn(facts: Facts, { version, move, values }: CiliumSettings
 export function runningSettings(facts: Facts): CiliumSettings {
   const config = facts.kube.cilium.config ?? {}
   return {
-    // Argo CD leaves no release of helm.
-    version: semver.valid(chartVersionOf(facts) ?? facts.installation?.agentVersion) ?? assumedForPolicies,
+    // Every check reads the DaemonSet. Argo CD leaves no release of helm, and a HelmChart with a packed chart names no version.
+    version: semver.valid(facts.kube.cilium.daemonSet?.version ?? chartVersionOf(facts)) ?? assumedForPolicies,
     move: isOnK3sRange(facts) ? { kind: 'in-place' } : parseMove(config['cluster-pool-ipv4-cidr'] ?? defaultPodCidr),
     values: {
       policyCIDRMatchMode: config['policy-cidr-match-mode'],

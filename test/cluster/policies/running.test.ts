@@ -23,7 +23,8 @@ describe('migrate policies', () => {
   })
 
   test("knows the release by the agents' image where helm has no record", () => {
-    const facts = { ...movedTo('1.20.6', both, anywhere()), installation: { agentVersion: '1.20.6' } }
+    const facts = movedTo('1.20.6', both, anywhere())
+    facts.kube.cilium.daemonSet = { ...facts.kube.cilium.daemonSet, version: '1.20.6' }
     facts.kube.cilium.chart = null
     expect(surveyOf(facts, someInventory)).toMatchObject({ running: '1.20.6', differences: [] })
   })
