@@ -37,7 +37,10 @@ export function dropWeigher(
     const [end, view] = [drop[side], drop.ipv6 ? kubeOverIpv6(kube) : kube]
     if (end.kind !== 'node') return false
     const node = view.nodes.find((one) => one.internalIp === end.address || isInCidr(end.address, one.podCidr ?? ''))
-    const addresses = nodeEnds(view).find(({ name }) => name === node?.name)?.addresses
+    const all = nodeEnds(view).find(({ name }) => name === node?.name)?.addresses
+    // What another node sends through the tunnel never came from its InternalIP, which an ipBlock for the LAN allows.
+    const isTunnelled = side === 'client' && end.name !== 'own-node' && end.address !== node?.internalIp
+    const addresses = isTunnelled ? all?.filter((address) => address !== node?.internalIp) : all
     return addresses?.every((address) => isForbidden({ ...drop, [side]: { ...end, address } })) ?? false
   }
 

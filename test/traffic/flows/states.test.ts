@@ -173,6 +173,7 @@ describe('a drop with the name of a flow that worked', () => {
     ['a host that got in as a node', masqueraded, outside, '@0.0.0.0/0', allowing('10.42.0.0/16'), 'dropped'],
     ['a node that was allowed', masqueraded, ofNode, '', allowing('10.42.0.0/16'), 'dropped'],
     ['a node that was not', masqueraded, ofNode, '', allowing(host), 'partly-dropped'],
+    ['a node whose InternalIP alone was', masqueraded, ofNode, '', allowing('192.168.77.0/24'), 'partly-dropped'],
   ])('of %s (%#)', (_, before, flow, range, facts, expected) => {
     expect(state(before, flow, `Policy_denied${range}`, facts)).toBe(expected)
   })
