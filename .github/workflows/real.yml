@@ -44,7 +44,6 @@ jobs:
       matrix:
         test:
           - real/all-at-once
-          - real/corrections
           - real/crash-loop
           - real/default-k3s
           - real/diagnose
@@ -69,6 +68,7 @@ jobs:
           - real/power-off
           - real/quick-undo
           - real/quiet-trial
+          - real/ranges
           - real/rehearse
           - real/repairs
           - real/restore
