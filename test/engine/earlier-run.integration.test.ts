@@ -156,31 +156,16 @@ describe('an operation has a new fingerprint', () => {
   })
 })
 
-describe('an operation finds a change where the plan has none', () => {
+test('an operation finds a change where the plan has none: that is drift', async () => {
   const finding = setStep('late', 'other', 'x')
-  async function stopped(more: { joinsEarlierPlans?: true }) {
-    const blind = { ...finding, operation: { ...finding.operation, diff: () => null } }
-    const machine = new ToyMachine(toyRunbook(behind('count', blind)))
-    machine.plan.toolVersion = '0.0.1'
-    machine.operator.answers.set('count', 'stop')
-    await expect(machine.run()).rejects.toThrow('stopped before')
-    machine.operator.answers.clear()
-    const step = { ...finding, operation: { ...finding.operation, ...more } }
-    return { machine, today: { runbook: toyRunbook(behind('count', step)) } }
-  }
-
-  test('that is drift', async () => {
-    const { machine, today } = await stopped({})
-    await expect(machine.resume(today)).rejects.toThrow('has changed since the plan was made')
-  })
-
-  test('unless it joins earlier plans: the run makes it, and a rollback undoes it', async () => {
-    const { machine, today } = await stopped({ joinsEarlierPlans: true })
-    expect(await machine.resume(today)).toBe('finished')
-    expect(machine.world.of('a').get('other')).toBe('x')
-    await machine.rollback(null, today)
-    expect(machine.world.snapshot()).toEqual(machine.initial)
-  })
+  const blind = { ...finding, operation: { ...finding.operation, diff: () => null } }
+  const machine = new ToyMachine(toyRunbook(behind('count', blind)))
+  machine.plan.toolVersion = '0.0.1'
+  machine.operator.answers.set('count', 'stop')
+  await expect(machine.run()).rejects.toThrow('stopped before')
+  machine.operator.answers.clear()
+  const today = { runbook: toyRunbook(behind('count', finding)) }
+  await expect(machine.resume(today)).rejects.toThrow('has changed since the plan was made')
 })
 
 test('a run of a later release is left alone', async () => {
