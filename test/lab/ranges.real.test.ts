@@ -221,7 +221,8 @@ describe('a cluster that 0.33 has moved', () => {
     const earlier = await begin(join(clone, 'src/cli/main.js'))
     const blockers = blockersIn(await json(earlier, 'preflight'))
     console.log(blockers)
-    accept(earlier, ...blockers, 'policy-skipped-once')
+    // 0.33 takes its own forbidden probe from another node's gateway for a client of that flow.
+    accept(earlier, ...blockers, 'policy-skipped-once', `own-node -> ${space}/from-lan:8080/tcp`)
     await earlier.must('run', '--yes')
     expect(await ofOurs()).toMatch(/to-all-pods-out.*cni-migrate-corrections.*to-all-nodes/s)
     operator = await operatorOf(lab)
