@@ -93,7 +93,7 @@ test('a policy that was written before the switch, and that Cilium reads differe
     ingress: [],
     egress,
   })
-  expect(await arrive(simulation, base, 'forward')).toMatch(/newer than the run.*"policy-closes:shop\/own"/s)
+  expect(await arrive(simulation, base, 'forward')).toMatch(/migrate policies -o.*"policy-closes:shop\/own"/s)
   delete simulation.state.objects['NetworkPolicy shop/own']
   expect(await arrive(simulation, base, 'forward')).toBe('arrived')
 })
