@@ -124,7 +124,7 @@ const always: Known[] = [
     covers: (cell, before) => before.source === 'ServiceLB on the other node' && isLargeRequest(cell),
   },
   {
-    words: "skips a pod's ingress policies for one packet",
+    words: 'cilium#48521',
     of: 'fate',
     covers: ({ from, policy }, _, after) =>
       from === 'the pod itself' && policy.startsWith('ingress') && after.fate === 'handshake only',

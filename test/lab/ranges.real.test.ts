@@ -232,7 +232,10 @@ describe('a cluster that 0.33 has moved', () => {
   test('drops the DNS of a new pod, and diagnose names the cause', async () => {
     await applyAndWait(lab, [out('later', [block('0.0.0.0/0')]), podOn('a1', 'later')])
     expect(await hasDns('later')).toBe(false)
-    const said = (await operator.migrate(['diagnose', '--duration', '5s'])).said
+    // As an application does, it goes on asking.
+    const ask = 'while :; do nslookup kubernetes.default.svc.cluster.local; done'
+    await kubectl(lab, `exec deploy/later -- sh -c '${ask} </dev/null >/dev/null 2>&1 &'`)
+    const { said } = await operator.migrate(['diagnose', '--duration', '15s'])
     console.log(said)
     expect(said).toMatch(/range-unmatched.*after-update/s)
     const { findings } = await json(operator, 'verify')

@@ -18,7 +18,7 @@ const warnings = (findings) => findings.filter(({ level }) => level === 'warns')
 const told = (findings) =>
   findings.filter(({ level, accept }) => level === 'warns' || accept).map(({ detail }) => detail)
 const planned = (facts, version, kubeProxyReplacement = false) =>
-  told(localAddressesReached(facts, { version, kubeProxyReplacement, chart: { repo: '' } }))
+  told(localAddressesReached(facts, { version, kubeProxyReplacement, chart: { repo: '' }, values: {} }))
 
 function onCilium(before, version, fails, outcome, config = {}) {
   const now = withPaths(structuredClone(before))
