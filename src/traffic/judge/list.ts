@@ -2,7 +2,7 @@
 import { podsBehind } from '../../access/kube/services.ts'
 import { namespacedName } from '../../cluster/pods/namespaced-name.ts'
 import { isUnderRules } from '../../cluster/policies/cilium-rules.ts'
-import { kubeRouter } from '../../cluster/policies/enforcers.ts'
+import { ciliumOf, kubeRouter } from '../../cluster/policies/enforcers.ts'
 import { evaluatorOf } from '../../cluster/policies/verdict.ts'
 import type { Facts } from '../../model/facts/facts.ts'
 import { isConclusive } from '../probes/attempts.ts'
@@ -135,6 +135,11 @@ export function unrecordedFinder(before: Facts, now: Facts, tried: readonly Trie
   const asBefore = { ...now, kube: { ...now.kube, policies: before.kube.policies } }
   const wasServed = (path: Tried) =>
     !hasNewClient(path) && hadDns.has(namespaceOf(path)) && pairAllowed(asBefore, path, kubeRouter) !== false
+  // Agents get a new mode one after another, and a pair needs it at both ends. What the mode opens or closes, the plan has named.
+  const modeOf = ({ kube }: Facts) => kube.cilium.config?.['policy-cidr-match-mode'] ?? ''
+  const former = before.kube.cilium.config !== null && modeOf(before) !== modeOf(now) ? ciliumOf(before) : null
+  const turnsWithMode = (path: Tried<'policy' | 'dns'>) =>
+    former !== null && pairAllowed(asBefore, path, former) === !path.allowed
   // An older record has only the number of Cilium's own policies.
   const hasOtherPolicies = (path: Tried) =>
     now.kube.cilium.rules
@@ -161,6 +166,7 @@ export function unrecordedFinder(before: Facts, now: Facts, tried: readonly Trie
 
   function listed(path: Tried): Listed | null {
     const answerIf = (should: boolean | undefined): Listed => ({ path, should: should ? 'answer' : 'unknown' })
+    if ((path.sort === 'policy' || path.sort === 'dns') && turnsWithMode(path)) return { path, should: 'either' }
     switch (path.sort) {
       case 'policy':
         return hasOtherPolicies(path)
