@@ -5,8 +5,10 @@ import { kubeRouter } from '../../../src/cluster/policies/enforcers.ts'
 import { rangesMatched } from '../../../src/cluster/policies/running.ts'
 import { surveyOf } from '../../../src/cluster/policies/survey.ts'
 import { rangesKeepMeaning, rangesStage } from '../../../src/moves/stages/ranges.ts'
+import { judge } from '../../../src/traffic/judge/judge.ts'
 import { enforcerOf } from '../../../src/traffic/probes/candidates.ts'
 import { wanting } from '../../support/hosts.ts'
+import { tried } from '../../support/probe-state.ts'
 import { someInventory } from '../../support/some-facts.ts'
 import { foundBy } from '../../support/stage-rules.ts'
 import { block, from, movedTo, shop, to, withEdits } from './shop.ts'
@@ -55,6 +57,24 @@ describe('verify', () => {
     const { inventory } = wanting({ policyCIDRMatchMode: [] }, lost)
     expect(rangesMatched(inventory, kept, lost)).toEqual([])
     expect(rangesMatched(someInventory, kept, movedTo('1.20.6', [], shop(to([block('203.0.113.0/24')]))))).toEqual([])
+  })
+})
+
+describe('a pair that its policy allows, and that is silent', () => {
+  function verdictAfter(modes: string[], policy: object) {
+    const [before, now] = [modes, both].map((one) => movedTo('1.20.6', one, shop(policy)))
+    const policies = [tried('shop/web-abc-1', 'pay/client-abc-2', true, ['timeout'])]
+    now.probed = { policies, otherPolicies: 0, dns: [], hostPorts: [], direct: {}, large: [] }
+    return judge(before, now).find(({ sort }) => sort === 'policy').verdict
+  }
+
+  test('is no fault if only the new mode opens it, because some agents may still lack that', () => {
+    expect(verdictAfter([], to([block('0.0.0.0/0')]))).toBe('as-expected')
+  })
+
+  test('is one if it was allowed before', () => {
+    expect(verdictAfter(both, to([block('0.0.0.0/0')]))).toBe('broken')
+    expect(verdictAfter([], to([{ namespaceSelector: {} }]))).toBe('broken')
   })
 })
 
