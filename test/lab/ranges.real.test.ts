@@ -252,15 +252,12 @@ describe('a cluster that 0.33 has moved', () => {
     expect([await ofOurs(), await hasDns('later')]).toEqual(['', true])
     await kubectl(lab, 'delete deployment,networkpolicy later')
     expect(await differing('after after-update', await namedBy(operator))).toEqual(ownNodes())
-    // Nothing closes. What opens was named: the own nodes, and what the corrections had not kept.
+    // Nothing closes. What opens had worked on flannel, and 0.33 had lost it. Or after-update has named it.
     const now = working(await reach(lab))
     expect(working(moved).filter((one) => !now.includes(one))).toEqual([])
     const opened = now.filter((one) => !working(moved).includes(one))
     console.log(opened)
-    for (const pair of opened)
-      expect(
-        blockers.some((one) => pair.split(' -> ').includes(one.split('/')[1])),
-        pair,
-      ).toBe(true)
+    const isNamed = (pair: string) => blockers.includes(`policy-opens:${space}/${pair.split(' -> ')[0]}`)
+    expect(opened.filter((one) => !working(onFlannel).includes(one) && !isNamed(one))).toEqual([])
   })
 })
