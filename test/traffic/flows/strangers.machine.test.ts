@@ -20,7 +20,7 @@ const answer = `-> endpoint 1169 flow 0x9d35cd53 , identity 1->2 state reply ifi
 
 async function inTrial(worked: string[], policies: object[] = []) {
   const shop = cluster(policies)
-  shop.kube.pods.push({ ...shop.kube.pods[0], name: 'guest', ip: guest, labels: {} })
+  shop.kube.pods.push({ ...shop.kube.pods[0], name: 'guest', ip: guest, labels: { app: 'guest' } })
   const facts = planned(
     worked.map((flow) => `${flow} - 1 0`),
     shop,
@@ -88,14 +88,25 @@ describe('in the trial', { timeout: 120_000 }, () => {
   })
 
   test('thousands of forged sources, strangers and ports hold up nothing, and hide no true drop', async () => {
-    const seenAfter = await inTrial(['pod:shop/web pod:shop/vpn 6 80', 'net:192.168.1.0/24 pod:shop/web 6 80'])
+    const lan = [{ ipBlock: { cidr: '192.168.1.0/24' } }]
+    // kube-router refuses them too. What it would allow holds the commit.
+    const seenAfter = await inTrial(
+      ['pod:shop/web pod:shop/vpn 6 80', 'net:192.168.1.0/24 pod:shop/web 6 80'],
+      [
+        { podSelector: { matchLabels: { app: 'web' } }, ingress: [{ from: lan, ports: [{ port: 80 }] }] },
+        { podSelector: { matchLabels: { app: 'guest' } }, policyTypes: ['Egress'] },
+      ],
+    )
     const many = (line: (host: string, at: number) => string) =>
       Array.from({ length: 5000 }, (_, at) => line(`${at >> 8}.${at & 255}`, at))
     const seen = await seenAfter([
       ...many((host) => forged('guest', `10.42.${host}:40000 -> ${vpn}:80 tcp SYN`)),
       ...many((host) => forged('guest', `100.${host}.1:40000 -> ${web}:80 tcp SYN`)),
       ...many((host) => denied(`101.${host}.1:40000 -> ${web}:80 tcp SYN`)),
-      ...many((host) => denied(`${guest}:40000 -> 10.42.${host}:80 tcp SYN`)),
+      // A packet to its own address never leaves a pod.
+      ...many((host) => denied(`${guest}:40000 -> 10.42.${host}:80 tcp SYN`)).filter(
+        (one) => !one.includes(`> ${guest}:`),
+      ),
       ...many((_, at) => denied(`192.168.1.8:40000 -> ${web}:${1000 + at} tcp SYN`)),
     ])
     expect(seen).toMatchObject({ broken: [], leftOut: [] })
