@@ -146,6 +146,9 @@ test('one that joins is not brought along unasked while policies from the trial 
 
   const asked = site.fork()
   expect(await asked.type('rollback --to before-switch')).toBeNull()
+  // What kube-router now allows, a second switch would close.
+  expect(await asked.type('resume --until trial')).toMatch('"policy-closes:shop/newer"')
+  delete asked.state.objects['NetworkPolicy shop/newer']
   expect(await asked.type('resume --until trial')).toBeNull()
 
   for (const key of [policyKey, 'NetworkPolicy shop/newer']) delete site.state.objects[key]
