@@ -76,7 +76,7 @@ const program = realpathSync(process.argv[2] ?? join(await installPackage(folder
 /** @param values what the values file has, if there is one */
 function cpuSeconds(facts: Facts, some: readonly string[], values?: object): number[] {
   const nodes = Object.values(facts.nodes).map(({ name, address, unit }) => ({ name, address, role: unit.role }))
-  const cilium = { version: '1.19.6', podCidr: 'keep', ...(values && { valuesFile: 'values.yaml' }) }
+  const cilium = { version: '1.20.6', podCidr: 'keep', ...(values && { valuesFile: 'values.yaml' }) }
   const files = {
     'inventory.yaml': { cluster: { name: facts.cluster }, nodes, cilium },
     'facts.json': facts,

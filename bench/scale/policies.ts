@@ -5,9 +5,10 @@ import type { Facts } from '../../src/model/facts/facts.ts'
 const app = (name: string) => ({ matchLabels: { app: name } })
 const ingress = (peer: object, port: number | string) => ({ ingress: [{ from: [peer], ports: [{ port }] }] })
 const rangeOf = (number: number) => ({ ipBlock: { cidr: `172.${16 + (number >> 8)}.${number & 255}.0/24` } })
+/** Port 443 would block the plan, because it opens Traefik's load balancer. */
 const toInternet = {
   policyTypes: ['Egress'],
-  egress: [{ to: [{ ipBlock: { cidr: '0.0.0.0/0' } }], ports: [{ port: 443 }] }],
+  egress: [{ to: [{ ipBlock: { cidr: '0.0.0.0/0' } }], ports: [{ port: 587 }] }],
 }
 
 interface Shape {
