@@ -45,6 +45,7 @@ test("one run ends with the person's values, no stage cuts pods off, and a rollb
   expect(await go(simulation, 'forward')).toBe('finished')
   expect(installed(simulation)).toEqual({
     ...values,
+    policyCIDRMatchMode: ['nodes'],
     k8sServiceHost: '127.0.0.1',
     k8sServicePort: 6444,
     defaultLBServiceIPAM: 'none',
