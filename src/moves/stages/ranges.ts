@@ -16,6 +16,12 @@ import { about, firstFew } from '../../model/steps/finding.ts'
 import { valuesOnceReachable } from './nodes-reachable.ts'
 import type { Stage } from './stage.ts'
 
+/** Seen once, for 26 s, and the cause is not known. */
+const outage = {
+  what: "new connections to pods whose policy has an ipBlock, while their node's agent restarts",
+  expectedMs: 30_000,
+}
+
 /** null: Cilium has the value, its owner has chosen another, or a tool of the owner applies its values. */
 export function rangesStage(context: PlanningContext): Stage | null {
   const { inventory, facts } = context
@@ -26,7 +32,8 @@ export function rangesStage(context: PlanningContext): Stage | null {
   const former = valuesOnceReachable(context)
   const presetText = edited(former, { [matchMode]: matchModesOf(runningSettings(facts).version) })
   const [before, values] = [parseYaml(former) ?? {}, parseYaml(presetText)]
-  return { id: 'ranges', title: 'An ipBlock matches pods and nodes', before, values, presetText, isTested: true }
+  const title = 'An ipBlock matches pods and nodes'
+  return { id: 'ranges', title, before, values, presetText, isTested: true, outage }
 }
 
 const lanOnly = {

@@ -156,7 +156,8 @@ describe('the corrections of an earlier release', () => {
       ports,
       addresses: [internalIp],
     })
-    const { before, values } = rangesStage(wanting(null, facts))
+    const { before, values, outage } = rangesStage(wanting(null, facts))
+    expect(outage.what).toContain('ipBlock')
     expect([before.defaultLBServiceIPAM, values.defaultLBServiceIPAM]).toEqual(['none', 'none'])
   })
 
