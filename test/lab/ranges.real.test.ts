@@ -25,6 +25,7 @@ import {
   podOn,
   type Reached,
   rangeObjects,
+  rangeStart,
   reach,
   space,
 } from './support/range-policies.ts'
@@ -43,7 +44,8 @@ beforeAll(async () => {
   lab = isThere ? find(name) : await freshLab(shape)
   const listen = `require("net").createServer((one) => one.on("error", () => {}).end()).listen(${outsidePort}, "${network.operator}")`
   lab.run([process.execPath, '-e', listen], { signal: outside.signal }).catch(() => {})
-  await Promise.all([addWorkload(lab, fewestPods, fewestPolicies), applyAndWait(lab, rangeObjects(lab))])
+  const objects = await rangeObjects(lab)
+  await Promise.all([addWorkload(lab, fewestPods, fewestPolicies), applyAndWait(lab, objects)])
   onFlannel = await reach(lab)
 })
 afterAll(async () => {
@@ -193,7 +195,8 @@ describe('a move', () => {
       return items.flatMap(({ metadata, status }) => (metadata.name.startsWith('newcomer') ? [] : status.identity.id))
     }
     // Narrower than every range that a policy names, and together they have every pod.
-    const from = ['10.42.0.0/25', '10.42.0.128/25', '10.42.1.0/25', '10.42.1.128/25'].map((cidr) => block(cidr))
+    const starts = await Promise.all(lab.nodes.map((node) => rangeStart(lab, node.name)))
+    const from = starts.flatMap((start) => [block(`${start}/25`), block(start.replace(/0$/, '128/25'))])
     const before = await identities()
     const add = async () => {
       await apply(policy(space, 'new-range', { podSelector: app('from-all'), ingress: [{ from }] }))

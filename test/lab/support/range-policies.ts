@@ -21,7 +21,7 @@ export const outsidePort = 8_443
 const nodePort = 30_880
 
 /** Each selects the pod of its name. The server is s1, and has the first pod range. */
-const policiesOf = (lab: Lab) => ({
+const policiesOf = (lab: Lab, tunnel: string) => ({
   s1: [
     out('to-all', [block('0.0.0.0/0')]),
     out('to-all-but-pods', [block('0.0.0.0/0', pods)]),
@@ -30,7 +30,7 @@ const policiesOf = (lab: Lab) => ({
     out('to-api', [block(`${lab.nodes[0].address}/32`)], [tcpPort(6443)]),
     into('from-pods', block(pods)),
     into('from-lan', block(lan)),
-    into('from-tunnel', block('10.42.1.0/32')),
+    into('from-tunnel', block(`${tunnel}/32`)),
   ],
   a1: [
     out('to-public', [block('0.0.0.0/0', '10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16')]),
@@ -41,8 +41,12 @@ const policiesOf = (lab: Lab) => ({
   ],
 })
 
-export function rangeObjects(lab: Lab) {
-  const all = Object.entries(policiesOf(lab))
+/** The first address of a node's pod range. */
+export const rangeStart = async (lab: Lab, node: string) =>
+  (await onNode(lab, 's1', `k3s kubectl get node ${node} -o 'jsonpath={.spec.podCIDR}'`)).replace(/\/.*/s, '')
+
+export async function rangeObjects(lab: Lab) {
+  const all = Object.entries(policiesOf(lab, await rangeStart(lab, 'a1')))
   const door = service({ namespace: space, name: 'from-lan' }, [{ port: 80, targetPort: 8080, nodePort }])
   return [
     namespace(space),
