@@ -1,102 +1,140 @@
 /** What the record of the slow tests says, for the README, the page on the product's status, and the plan. */
 import semver from 'semver'
 import type { Proof } from '../../src/cluster/cilium/tested.ts'
-import { buildName, buildsName } from '../../test/slow/builds.ts'
+import { nameOfPart, type StoryName, stories } from '../../test/core/stories.ts'
+import { type Builds, buildName, buildsName } from '../../test/slow/builds.ts'
 import { slowTests } from '../../test/slow/catalog.ts'
 import {
   type Entry,
   failureOnAnyPair,
+  isOfMinor,
   isUncommitted,
   lastOnEachPair,
   type RunOnBuilds,
-  readRecord,
-  recordFile,
   runsOf,
 } from '../../test/slow/record.ts'
 import { proofOn } from './gate.ts'
 import { code, table } from './markdown.ts'
 
-export interface SlowResult {
-  name: string
-  /** undefined: it has never run. */
-  entry: Entry | undefined
+type Recorded = Readonly<Record<string, Entry | undefined>>
+
+const minorOf = (version: string): string => `${semver.major(version)}.${semver.minor(version)}`
+const minutes = (ms: number): string => (ms / 60_000).toFixed(1)
+const isWholePass = (run: RunOnBuilds): boolean => run.result === 'passed' && !isUncommitted(run) && !run.skipped
+
+interface Told {
+  story: StoryName
+  builds: Builds
+  failed: string[]
+  /** The parts without a whole pass on the product code that the core last ran on. */
+  due: string[]
+  tookMs: number
 }
 
-export function slowResults(): SlowResult[] {
-  const record = readRecord(recordFile)
-  return slowTests.map(({ name }) => ({ name, entry: record[name] }))
+/** Each story, on each pair of builds on which this minor release has run any part of the core. */
+function storiesTold(record: Recorded, version: string): Told[] {
+  const runs = slowTests
+    .filter((test) => test.kind === 'core')
+    .flatMap(({ name }) => lastOnEachPair(record[name], version).map((run) => ({ name, ...run })))
+  return [...Map.groupBy(runs, ({ builds }) => buildsName(builds)).values()].flatMap((same) => {
+    const newest = same.reduce((a, b) => ((b.startedAt ?? '') > (a.startedAt ?? '') ? b : a))
+    return (Object.keys(stories) as StoryName[]).map((story) => {
+      const parts = stories[story].parts.map((part) => ({
+        name: part.name,
+        run: same.find(({ name }) => name === nameOfPart(story, part)),
+      }))
+      const namesOf = (some: typeof parts) => some.map(({ name }) => name)
+      return {
+        story,
+        builds: newest.builds,
+        failed: namesOf(parts.filter(({ run }) => run?.result === 'failed')),
+        due: namesOf(parts.filter(({ run }) => !run || !isWholePass(run) || run.code !== newest.code)),
+        tookMs: parts.reduce((sum, { run }) => sum + (run?.tookMs ?? 0), 0),
+      }
+    })
+  })
 }
 
-const resultOf = ({ entry }: SlowResult): Entry['result'] =>
+export function coreTable(record: Recorded, version: string): string {
+  const told = storiesTold(record, version)
+  if (told.length === 0) return `\`migrate\` ${minorOf(version)} has not run the core.\n`
+  const resultOf = ({ failed, due }: Told): string => {
+    if (failed.length > 0) return `**failed** in ${failed.map(code).join(', ')}`
+    return due.length > 0 ? `lacks a pass of ${due.map(code).join(', ')}` : 'passed'
+  }
+  const rows = told.map((one) => [
+    stories[one.story].title,
+    buildName(one.builds.k3s),
+    buildName(one.builds.cilium),
+    resultOf(one),
+    one.due.length === 0 ? minutes(one.tookMs) : '',
+  ])
+  return table([`the core, with \`migrate\` ${minorOf(version)}`, 'K3s', 'Cilium', 'result', 'minutes'], rows)
+}
+
+const resultOf = (entry: Entry | undefined): Entry['result'] =>
   entry && failureOnAnyPair(entry) ? 'failed' : (entry?.result ?? 'not run')
 
-const isOnStandIn = ({ name }: SlowResult): boolean => name.startsWith('drill/')
+const others = slowTests.filter((test) => test.kind !== 'core')
 
-/** `0.20.1 to 0.23.3` */
-function releaseSpan(releases: readonly string[]): string {
-  const sorted = semver.sort([...releases])
-  return [...new Set([sorted[0], sorted.at(-1)])].join(' to ')
-}
-
-function passes(where: string, results: readonly SlowResult[]): string {
-  const releases = results.flatMap((one) => (one.entry && resultOf(one) === 'passed' ? one.entry.release : []))
-  const span = releaseSpan(releases)
-  return `${where}, ${releases.length} of ${results.length} slow tests passed when they last ran${span && `, with \`migrate\` ${span}`}.`
-}
-
-/** A pass on the stand-in says nothing about K3s and Cilium, so the two kinds are never added up. */
-function byPlace(results: readonly SlowResult[]): [where: string, results: SlowResult[]][] {
-  return [
-    ['On K3s and Cilium', results.filter((one) => !isOnStandIn(one))],
-    ['On a stand-in that only imitates K3s and Cilium', results.filter(isOnStandIn)],
-  ]
-}
-
-const failuresOf = ({ entry }: SlowResult): number => runsOf(entry).filter(({ result }) => result === 'failed').length
-
-export function slowTestTables(results: readonly SlowResult[]): string {
-  const head = ['test', 'last result', 'release of `migrate`', 'recorded runs', 'of these, failed', 'remark']
-  const row = (one: SlowResult): string[] => [
-    code(one.name),
-    resultOf(one) === 'failed' ? '**failed**' : resultOf(one),
-    resultOf(one) === 'not run' ? '' : (one.entry?.release ?? ''),
-    String(runsOf(one.entry).length),
-    String(failuresOf(one)),
-    one.entry?.remark ?? one.entry?.reason ?? (one.entry && failureOnAnyPair(one.entry)?.reason) ?? '',
-  ]
-  const passesLast = (a: SlowResult, b: SlowResult) =>
-    Number(resultOf(a) === 'passed') - Number(resultOf(b) === 'passed')
-  return byPlace(results)
-    .flatMap(([where, some]) => [`${passes(where, some)}\n`, table(head, some.toSorted(passesLast).map(row))])
+/** The slow tests beside the core, by whether this minor release has passed them. */
+export function otherTests(record: Recorded, version: string): string {
+  const headings = {
+    now: 'These have passed on this release:',
+    failed: 'These **failed** when they last ran:',
+    'not run': 'These have never run:',
+    earlier: 'These have passed only on an earlier release:',
+  }
+  const groups = Object.groupBy(others, ({ name }) => {
+    const entry = record[name]
+    const result = resultOf(entry)
+    if (result !== 'passed') return result
+    return entry && isOfMinor(version, entry) && !isUncommitted(entry) ? 'now' : 'earlier'
+  })
+  const row = ({ name, risk }: (typeof others)[number]): string[] => {
+    const entry = record[name]
+    return [code(name), risk, entry && entry.result !== 'not run' ? minorOf(entry.release) : '']
+  }
+  return Object.entries(headings)
+    .flatMap(([group, heading]) => {
+      const some = groups[group as keyof typeof headings]
+      return some ? [`${heading}\n`, table(['test', 'the risk that it covers', 'release'], some.map(row))] : []
+    })
     .join('\n')
 }
 
-const isWholePass = (run: RunOnBuilds): boolean => run.result === 'passed' && !isUncommitted(run) && !run.skipped
-
-/** Every test that the minor release of `version` has run on a real cluster, by its builds. */
-export function ranOnBuilds(results: readonly SlowResult[], version: string): string {
-  const minor = `\`migrate\` ${semver.major(version)}.${semver.minor(version)}`
-  const runs = results.flatMap(({ name, entry }) => lastOnEachPair(entry, version).map((run) => ({ name, ...run })))
-  if (runs.length === 0) return `No test of ${minor} on a real K3s is recorded.\n`
-  const labelOf = (run: (typeof runs)[number]): string => {
-    if (run.result === 'failed' || isWholePass(run)) return code(run.name)
-    return `${code(run.name)} (${isUncommitted(run) ? 'with uncommitted changes' : 'with skipped cases'})`
-  }
-  const rows = [...Map.groupBy(runs, ({ builds }) => buildsName(builds)).values()].map((same) => [
-    ...same.slice(0, 1).flatMap(({ builds }) => [buildName(builds.k3s), buildName(builds.cilium)]),
-    ...['passed', 'failed'].map(
-      (result) =>
-        same
-          .filter((run) => run.result === result)
-          .map(labelOf)
-          .join(', ') || 'none',
-    ),
-  ])
-  return `These are all recorded tests of ${minor} on a real K3s, with the last result on each pair of builds:\n\n${table(['K3s', 'Cilium', 'passed', 'failed'], rows)}`
+export function slowTestTable(record: Recorded): string {
+  const head = ['test', 'last result', 'release of `migrate`', 'minutes', 'recorded runs', 'of these, failed', 'remark']
+  const rows = slowTests.map(({ name }) => {
+    const entry = record[name]
+    const [result, runs] = [resultOf(entry), runsOf(entry)]
+    return [
+      code(name),
+      result === 'failed' ? '**failed**' : result,
+      ...(entry && result !== 'not run' ? [entry.release, minutes(entry.tookMs)] : ['', '']),
+      String(runs.length),
+      String(runs.filter((run) => run.result === 'failed').length),
+      entry?.remark ?? entry?.reason ?? (entry && failureOnAnyPair(entry)?.reason) ?? '',
+    ]
+  })
+  const allMs = slowTests.reduce((sum, { name }) => sum + (record[name]?.tookMs ?? 0), 0)
+  return `${table(head, rows)}\nTheir last runs took ${(allMs / 3_600_000).toFixed(1)} hours in all. That leaves out the tests that have not run.\n`
 }
 
-/** `real/round-trip` moves one server and one agent node with VXLAN and IPv4, and rolls back. It runs no later stage. */
-export const roundTripProofs = (results: readonly SlowResult[], version: string): Proof[] =>
-  lastOnEachPair(results.find(({ name }) => name === 'real/round-trip')?.entry, version)
-    .filter(isWholePass)
-    .map(({ builds }) => ({ ...proofOn(builds), servers: 1, network: [], stages: ['move'], forms: [] }))
+export const storyTables = (): string[] =>
+  Object.entries(stories).map(([story, { title, limitMinutes, parts }]) => {
+    const rows = parts.map(({ name, from, shows }) => [code(name), from ?? 'no cluster', shows])
+    return `${code(`core/${story}`)} is ${title}. It may take ${limitMinutes} minutes on two idle cores.\n\n${table(['part', 'begins from', 'what it shows'], rows)}`
+  })
+
+/** The first story moves three servers with VXLAN and IPv4, runs these stages, and rolls back. */
+export const coreProofs = (record: Recorded, version: string): Proof[] =>
+  storiesTold(record, version)
+    .filter(({ story, due }) => story === 'in-place' && due.length === 0)
+    .map(({ builds }) => ({
+      ...proofOn(builds),
+      servers: 3,
+      network: [],
+      stages: ['move', 'services', 'settings', 'hubble'],
+      forms: [],
+    }))

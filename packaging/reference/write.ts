@@ -3,6 +3,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { readResults } from '../../bench/gate/result.ts'
 import { toolVersion } from '../../src/base/version.ts'
+import { readRecord, recordFile } from '../../test/slow/record.ts'
 import { catalogueText } from './catalogue.ts'
 import { commandTables } from './commands.ts'
 import { findingTable } from './findings.ts'
@@ -17,7 +18,7 @@ import { pictureWithCaption, readPictured } from './pictured.ts'
 import { releaseTable } from './releases.ts'
 import { rulesPage } from './rules.ts'
 import { describedRunbooks, runbookTable } from './runbooks.ts'
-import { ranOnBuilds, roundTripProofs, slowResults, slowTestTables } from './slow-tests.ts'
+import { coreProofs, coreTable, otherTests, slowTestTable, storyTables } from './slow-tests.ts'
 import { stepTables } from './steps.ts'
 
 type Generated = [path: string, text: string]
@@ -28,12 +29,9 @@ const page = (path: string, ...texts: string[]): Generated => [
   withGenerated(readFileSync(inRepository(path), 'utf8'), texts),
 ]
 
-const proofs = () => [
-  ...proofsOf(ofMinor(toolVersion(), readResults())),
-  ...roundTripProofs(slowResults(), toolVersion()),
-]
+const record = readRecord(recordFile)
+const proofs = () => [...proofsOf(ofMinor(toolVersion(), readResults())), ...coreProofs(record, toolVersion())]
 const newestResults = () => ofMinor(newestRelease(readResults()), readResults())
-const ranNow = () => ranOnBuilds(slowResults(), toolVersion())
 
 export const generatedFiles = async (): Promise<Generated[]> => [
   ['src/library/catalogue.ts', catalogueText()],
@@ -50,10 +48,16 @@ export const generatedFiles = async (): Promise<Generated[]> => [
   page('docs/reference/releases.md', releaseTable()),
   page('docs/reference/limits.md', fileLimitTable()),
   ['src/cluster/cilium/tested.json', `${JSON.stringify(proofs(), null, 2)}\n`],
-  page('docs/status.md', ranNow()),
-  page('docs/reference/test-results.md', triedTable(readResults()), slowTestTables(slowResults())),
+  page('docs/status.md', coreTable(record, toolVersion()), otherTests(record, toolVersion())),
+  page('docs/testing.md', ...storyTables()),
+  page('docs/reference/test-results.md', triedTable(readResults()), slowTestTable(record)),
   page('docs/reference/gate.md', ...figureTables(readResults())),
-  page('README.md', headline(newestResults(), toolVersion()), pictureWithCaption(readPictured()), ranNow()),
+  page(
+    'README.md',
+    headline(newestResults(), toolVersion()),
+    pictureWithCaption(readPictured()),
+    coreTable(record, toolVersion()),
+  ),
 ]
 
 if (import.meta.main) for (const [path, text] of await generatedFiles()) writeFileSync(inRepository(path), text)

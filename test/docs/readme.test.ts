@@ -6,9 +6,9 @@ import { expect, test } from 'vitest'
 import { readResults } from '../../bench/gate/result.ts'
 import { newestRelease } from '../../packaging/reference/gate.ts'
 import { pictureFile, readPictured } from '../../packaging/reference/pictured.ts'
-import { slowResults, slowTestTables } from '../../packaging/reference/slow-tests.ts'
 import { builtin } from '../../src/library/steps.ts'
 import { wireguardTested } from '../../src/moves/in-place/checks.ts'
+import { readRecord, recordFile } from '../slow/record.ts'
 import { onNetwork } from '../support/on-network.ts'
 
 const readme = readFileSync('README.md', 'utf8')
@@ -46,24 +46,7 @@ test('the steps of the move by hand exist', () => {
 })
 
 test('the README and the plan call WireGuard untested for exactly as long as it has no pass', () => {
-  const hasPass = slowResults().some(({ name, entry }) => name.includes('wireguard') && entry?.result === 'passed')
+  const hasPass = readRecord(recordFile)['gate/wireguard']?.result === 'passed'
   expect(/WireGuard is untested/.test(readme)).toBe(!hasPass)
   expect(wireguardTested(onNetwork('wireguard-native'))).toHaveLength(hasPass ? 0 : 1)
-})
-
-test('a slow test that failed or never ran is named, each failure is counted, and the stand-in is counted apart', () => {
-  const earlier = ['failed', 'passed'].map((result) => ({ result, release: '0.7.0' }))
-  const results = [
-    { name: 'a', entry: { result: 'passed', release: '0.10.0' } },
-    { name: 'b', entry: { result: 'passed', release: '0.9.0' } },
-    { name: 'c', entry: { result: 'failed', release: '0.8.0', reason: 'a case', earlier } },
-    { name: 'd', entry: undefined },
-    { name: 'drill/e', entry: { result: 'passed', release: '0.11.0' } },
-  ]
-  expect(slowTestTables(results)).toMatch(
-    /^On K3s and Cilium, 2 of 4 .* 0.9.0 to 0.10.0\.\n[\s\S]*^On a stand-in.* 1 of 1 /m,
-  )
-  expect(slowTestTables(results)).toContain(
-    '| `c` | **failed** | 0.8.0 | 3 | 2 | a case |\n| `d` | not run |  | 0 | 0 |',
-  )
 })

@@ -1,4 +1,7 @@
+import { hash } from 'node:crypto'
+import semver from 'semver'
 import { mustRun } from '../../src/base/program.ts'
+import { toolVersion } from '../../src/base/version.ts'
 import { root } from './catalog.ts'
 
 /** The slow tests run as root, often in a clone that belongs to another user. */
@@ -17,4 +20,18 @@ export async function commitsSince(commit: string): Promise<string[]> {
   const first = await git('rev-parse', '--verify', '--end-of-options', `${commit}^{commit}`)
   const later = await git('rev-list', '--ancestry-path', `${first}..HEAD`)
   return [first, ...later.split('\n').filter((line) => line !== '')]
+}
+
+/** A digest of the product's committed code. Tests, docs, and what the product says of its tests do not change it. */
+export async function codeNow(): Promise<string> {
+  const files = await git('ls-tree', '-r', 'HEAD', '--', 'src', 'runbooks', 'node-program', 'package-lock.json')
+  const own = files.split('\n').filter((line) => !line.endsWith('src/cluster/cilium/tested.json'))
+  return hash('sha256', own.join('\n')).slice(0, 12)
+}
+
+/** The last commit of the minor release before this one. */
+export async function previousRelease(): Promise<string> {
+  const minor = `"version": "${semver.major(toolVersion())}.${semver.minor(toolVersion())}.`
+  const raised = await git('log', '--format=%H', '-S', minor, '--', 'package.json')
+  return await git('rev-parse', '--verify', `${raised.split('\n').at(-1)}^`)
 }

@@ -15,8 +15,12 @@ const runSchema = z.strictObject({
   skipped: z.array(z.string()).exactOptional(),
   commit: z.string().regex(/^[0-9a-f]{8,40}(-dirty)?$/),
   release: z.string(),
+  /** Only a part of the core has it: the digest of the product's code. */
+  code: z.string().exactOptional(),
   /** A drill has none, and neither has a run before 0.30. */
   builds: buildsSchema.exactOptional(),
+  startedAt: z.iso.datetime().exactOptional(),
+  tookMs: z.int().exactOptional(),
 })
 export type PastRun = z.infer<typeof runSchema>
 
@@ -38,7 +42,7 @@ export const readRecord = (file: string): Record<string, Entry> =>
 /** Every recorded run of a test, the oldest first. */
 export function runsOf(entry: Entry | undefined): PastRun[] {
   if (entry === undefined) return []
-  const { result, startedAt: _at, tookMs: _ms, remark: _remark, earlier = [], ...run } = entry
+  const { result, remark: _remark, earlier = [], ...run } = entry
   return result === 'not run' ? earlier : [...earlier, { result, ...run }]
 }
 
@@ -79,19 +83,21 @@ export function writeEntry(file: string, name: string, entry: Entry): void {
   renameSync(draft, file)
 }
 
-/** Which passes count: those of `commits`, or without them those of this release. */
+/** Which passes count: those of `commits`, or without them those of this release. A part of the core must also have this `code`. */
 export interface Wanted {
   release: string
+  code?: string
   commits?: readonly string[]
 }
 
 /** Says why a test must run again, or returns undefined if it has a pass that counts. */
-export function whyDue(entry: Entry | undefined, { release, commits }: Wanted): string | undefined {
+export function whyDue(entry: Entry | undefined, { release, code, commits }: Wanted): string | undefined {
   if (entry === undefined) return 'never run'
   if (entry.result !== 'passed') return `${entry.result}: ${entry.reason}${entry.remark ? ` (${entry.remark})` : ''}`
   const failure = failureOnAnyPair(entry)
   if (failure !== undefined) return `failed on ${buildsName(failure.builds)}: ${failure.reason}`
   if (isUncommitted(entry)) return 'passed with changes that were not committed'
+  if (entry.code !== undefined && entry.code !== code) return 'passed on other product code'
   if (commits !== undefined)
     return commits.some((one) => one.startsWith(entry.commit)) ? undefined : 'passed, but not since the given commit'
   return semver.lt(entry.release, release) ? `passed in ${entry.release}, which is older than ${release}` : undefined

@@ -7,7 +7,11 @@ import { runInTerminal } from '../../src/base/program.ts'
 import { root, type SlowTest } from './catalog.ts'
 import type { Outcome } from './record.ts'
 
-const caseSchema = z.object({ fullName: z.string(), status: z.string() })
+const caseSchema = z.object({
+  fullName: z.string(),
+  status: z.string(),
+  meta: z.object({ preparedMs: z.number().optional() }).optional(),
+})
 const reportSchema = z.object({ testResults: z.array(z.object({ assertionResults: z.array(caseSchema) })) })
 
 /** Judges a run of vitest. Its exit code is not enough: that is 0 also when every case was skipped. */
@@ -21,17 +25,22 @@ export function outcomeOf(code: number, cases: readonly z.infer<typeof caseSchem
   return { result: 'passed', ...(skipped.length > 0 && { skipped }) }
 }
 
-async function runFile({ kind, file, env }: Extract<SlowTest, { file: string }>): Promise<Outcome> {
+/** `preparedMs`: how long a part of the core took to bring its cluster to the state that it begins from. */
+export type Ran = Outcome & { preparedMs?: number | undefined }
+
+async function runFile(test: Extract<SlowTest, { file: string }>): Promise<Ran> {
   using folder = mkdtempDisposableSync(join(tmpdir(), 'slow-test-'))
   const report = join(folder.path, 'report.json')
   const reporters = ['--reporter=verbose', '--reporter=json', `--outputFile.json=${report}`]
-  // A drill stays on the stand-in when the same command runs real tests too.
-  const standIn = { REAL_K3S: undefined }
-  const argv = ['vitest', 'run', '--root', root, '--project', kind, ...reporters, file] as const
-  const code = await runInTerminal(argv, kind === 'drill' ? standIn : env)
+  const project = test.kind === 'drill' ? 'drill' : 'real'
+  const code = await runInTerminal(['vitest', 'run', '--root', root, '--project', project, ...reporters, test.file], {
+    // A drill stays on the stand-in when the same command runs real tests too.
+    ...(test.kind === 'drill' && { REAL_K3S: undefined }),
+    ...(test.kind === 'core' && { CORE_PART: test.part }),
+  })
   const files = existsSync(report) ? reportSchema.parse(JSON.parse(readFileSync(report, 'utf8'))).testResults : []
   const cases = files.flatMap(({ assertionResults }) => assertionResults)
-  return outcomeOf(code, cases)
+  return { ...outcomeOf(code, cases), preparedMs: cases[0]?.meta?.preparedMs }
 }
 
 async function runGate(options: readonly string[]): Promise<Outcome> {
@@ -53,5 +62,4 @@ async function runGate(options: readonly string[]): Promise<Outcome> {
   return code === 0 ? { result: 'passed' } : { result: 'failed', reason: `the gate exited with ${code}` }
 }
 
-export const runTest = (test: SlowTest): Promise<Outcome> =>
-  test.kind === 'gate' ? runGate(test.options) : runFile(test)
+export const runTest = (test: SlowTest): Promise<Ran> => (test.kind === 'gate' ? runGate(test.options) : runFile(test))

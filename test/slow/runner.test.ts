@@ -1,8 +1,9 @@
-import { mkdtempDisposableSync, readdirSync, writeFileSync } from 'node:fs'
+import { globSync, mkdtempDisposableSync, readdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { choose, core, slowTests } from './catalog.ts'
+import { stories } from '../core/stories.ts'
+import { choose, slowTests } from './catalog.ts'
 import { readRecord, recordFile, runsOf, whyDue, writeEntry } from './record.ts'
 import { outcomeOf } from './run.ts'
 
@@ -13,12 +14,27 @@ test('the record holds only tests that exist', () => {
   expect(namesOf(slowTests)).toEqual(expect.arrayContaining(Object.keys(readRecord(recordFile))))
 })
 
-test('a name chooses one test, a kind all of its tests, and a mistake none', () => {
-  expect(namesOf(choose(['drill/guard']))).toEqual(['drill/guard'])
-  expect(choose(['gate/vxlan', 'gate'])).toEqual(slowTests.filter(({ kind }) => kind === 'gate'))
+test('each file of a slow test is in the list, with its risk or as a story', () => {
+  expect(new Set(slowTests.flatMap(({ file }) => file ?? []))).toEqual(
+    new Set(globSync('test/**/*.{real,drill}.test.ts')),
+  )
+})
+
+test('by their records, the slow tests take at most eight hours', () => {
+  const hours = Object.values(readRecord(recordFile)).reduce((sum, { tookMs }) => sum + tookMs / 3_600_000, 0)
+  expect(hours).toBeLessThanOrEqual(8)
+})
+
+test.each(Object.entries(stories))('each part of %s begins where the one before it ends', (_name, { parts }) => {
+  expect([...parts.map(({ from }) => from), undefined]).toEqual([undefined, ...parts.map(({ to }) => to)])
+})
+
+test('a name chooses one test, a kind or a story all of its tests, and a mistake none', () => {
+  expect(namesOf(choose(['core/runbooks/all-at-once']))).toEqual(['core/runbooks/all-at-once'])
+  expect(choose(['gate/usual', 'gate'])).toEqual(slowTests.filter(({ kind }) => kind === 'gate'))
   expect(choose([])).toEqual(slowTests)
-  expect(namesOf(choose(['core', 'gate/usual']))).toEqual(core)
-  expect(() => choose(['drill/guard', 'guard'])).toThrow('there is no slow test guard')
+  expect(choose(['core/in-place', 'core/runbooks'])).toEqual(choose(['core']))
+  expect(() => choose(['real/restore', 'restore'])).toThrow('there is no slow test restore')
 })
 
 test.each([
@@ -26,13 +42,16 @@ test.each([
   [undefined, pass, ['0123abcdef']],
   [undefined, { ...pass, release: '0.9.0' }, ['0123abcdef']],
   ['passed, but not since the given commit', pass, ['fedcba3210']],
+  [undefined, { ...pass, code: 'now' }, undefined],
+  ['passed on other product code', { ...pass, code: 'before' }, undefined],
+  ['passed on other product code', { ...pass, code: 'before' }, ['0123abcdef']],
   ['never run', undefined, undefined],
   ['failed: a case', { ...pass, result: 'failed', reason: 'a case' }, undefined],
   ['not run: no KVM', { ...pass, result: 'not run', reason: 'no KVM' }, undefined],
   ['passed with changes that were not committed', { ...pass, commit: '0123abcd-dirty' }, undefined],
   ['passed in 0.9.0, which is older than 0.10.0', { ...pass, release: '0.9.0' }, undefined],
 ])('why a test is due: %s', (why, entry, commits) => {
-  expect(whyDue(entry, { release: '0.10.0', commits })).toBe(why)
+  expect(whyDue(entry, { release: '0.10.0', code: 'now', commits })).toBe(why)
 })
 
 test.each([
@@ -53,8 +72,7 @@ test("a result replaces that test's last one and no other, and the earlier runs 
   const failure = { ...pass, result: 'failed', reason: 'a case' }
   writeFileSync(file, JSON.stringify({ a: failure, b: failure }))
   writeEntry(file, 'a', pass)
-  const earlier = [{ result: 'failed', reason: 'a case', commit: '0123abcd', release: '0.10.0' }]
-  expect(readRecord(file)).toEqual({ a: { ...pass, earlier }, b: failure })
+  expect(readRecord(file)).toEqual({ a: { ...pass, earlier: [failure] }, b: failure })
   writeEntry(file, 'a', { ...pass, result: 'not run', reason: 'no KVM' })
   writeEntry(file, 'a', failure)
   expect(runsOf(readRecord(file).a).map(({ result }) => result)).toEqual(['failed', 'passed', 'failed'])

@@ -1,10 +1,11 @@
-/** Policies that name pods and nodes by their addresses, and which pairs they allow on a real cluster. */
-
-import { web } from '../../../bench/in-place/workload.ts'
+/** Policies that name pods and nodes by their addresses, and which pairs they allow on a real cluster: docs/policies.md#ipblock */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { sidesOf, web } from '../../../bench/in-place/workload.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
 import { network } from '../../../src/lab/layout.ts'
 import { app, deployment, namespace, policy, service, tcpPort } from '../../../src/lab/scenarios/manifests.ts'
-import { onNode } from './lab-access.ts'
+import { onNode } from '../../lab/support/lab-access.ts'
 
 export const space = 'ranges'
 export const block = (cidr: string, ...except: string[]) => ({
@@ -17,11 +18,14 @@ const into = (name: string, ...from: object[]) =>
 export const podOn = (node: string, name: string) => deployment({ namespace: space, name }, web(), { nodes: [node] })
 
 const [pods, lan] = ['10.42.0.0/16', '192.168.77.0/24']
-export const outsidePort = 8_443
+const outsidePort = 8_443
 const nodePort = 30_880
 
-/** Each selects the pod of its name. The server is s1, and has the first pod range. */
-const policiesOf = (lab: Lab, tunnel: string) => ({
+/**
+ * By node. Each selects the pod of its name.
+ * @param starts of the pod ranges of s1 and s3
+ */
+const policiesOf = (lab: Lab, [first, tunnel]: readonly string[]) => ({
   s1: [
     out('to-all', [block('0.0.0.0/0')]),
     out('to-all-but-pods', [block('0.0.0.0/0', pods)]),
@@ -32,12 +36,12 @@ const policiesOf = (lab: Lab, tunnel: string) => ({
     into('from-lan', block(lan)),
     into('from-tunnel', block(`${tunnel}/32`)),
   ],
-  a1: [
+  s3: [
     out('to-public', [block('0.0.0.0/0', '10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16')]),
     out('to-pods', [block(pods)]),
     into('from-all', block('0.0.0.0/0')),
     into('from-all-but-pods', block('0.0.0.0/0', pods)),
-    into('from-first-node', block('10.42.0.0/24')),
+    into('from-first-node', block(`${first}/24`)),
   ],
 })
 
@@ -46,7 +50,7 @@ export const rangeStart = async (lab: Lab, node: string) =>
   (await onNode(lab, 's1', `k3s kubectl get node ${node} -o 'jsonpath={.spec.podCIDR}'`)).replace(/\/.*/s, '')
 
 export async function rangeObjects(lab: Lab) {
-  const all = Object.entries(policiesOf(lab, await rangeStart(lab, 'a1')))
+  const all = Object.entries(policiesOf(lab, [await rangeStart(lab, 's1'), await rangeStart(lab, 's3')]))
   const door = service({ namespace: space, name: 'from-lan' }, [{ port: 80, targetPort: 8080, nodePort }])
   return [
     namespace(space),
@@ -88,8 +92,19 @@ async function tryFrom(lab: Lab, node: string, pod: string | null, servers: read
   return servers.map((_, at) => answered.includes(`${at}`))
 }
 
+/** A server on another machine than the nodes. */
+async function serveOutside(lab: Lab): Promise<AsyncDisposable> {
+  const listen = `require("net").createServer((one) => one.on("error", () => {}).end()).listen(${outsidePort}, "${network.operator}", () => console.log())`
+  const child = spawn('nsenter', [`--net=/run/netns/${lab.operatorNamespace}`, process.execPath, '-e', listen])
+  await once(child.stdout, 'data')
+  return { [Symbol.asyncDispose]: async () => void (await Promise.all([once(child, 'close'), child.kill()])) }
+}
+
 /** @param only the names of the clients. Default: all pods, and the nodes */
 export async function reach(lab: Lab, only?: readonly string[]): Promise<Reached[]> {
+  await using _outside = await serveOutside(lab)
+  const { there, here } = sidesOf(lab)
+  const nodes = [there, here]
   const { items } = JSON.parse(await kubectl(lab, 'get pods --field-selector status.phase=Running -o json'))
   const running = items
     .filter(({ metadata }) => !metadata.deletionTimestamp)
@@ -103,8 +118,9 @@ export async function reach(lab: Lab, only?: readonly string[]): Promise<Reached
     .filter((one) => /^(free|from)-/.test(one.app))
     .map((one) => ({ name: `${space}/${one.app}`, address: one.ip, port: 8080 }))
   const toOthers = [
-    ...lab.nodes.map(({ address }) => ({ name: 'nodes', address, port: 10_250 })),
-    { name: 'the API servers', address: '10.43.0.1', port: 443 },
+    ...nodes.map(({ address }) => ({ name: 'nodes', address, port: 10_250 })),
+    // Its Service would pick a server by chance.
+    { name: 'the API servers', address: lab.nodes[0].address, port: 6443 },
     { name: 'kube-system/coredns', address: '10.43.0.10', port: 53 },
     { name: 'other machines', address: network.operator, port: outsidePort },
   ]
@@ -117,10 +133,10 @@ export async function reach(lab: Lab, only?: readonly string[]): Promise<Reached
         name: `${space}/${one.app}`,
         // Each pair has one policy, so that it shows what that one does.
         servers: one.app.startsWith('free-')
-          ? [...toPods, ...(one.node === 'a1' ? [toNodePort] : [])]
+          ? [...toPods, ...(one.node === 's3' ? [toNodePort] : [])]
           : [...toPods.filter(({ name }) => name.includes('/free-')), ...toOthers],
       })),
-    ...(only ? [] : lab.nodes).map(({ name }) => ({
+    ...(only ? [] : nodes).map(({ name }) => ({
       name: 'nodes',
       app: name,
       pod: null,
@@ -133,7 +149,7 @@ export async function reach(lab: Lab, only?: readonly string[]): Promise<Reached
       const others = servers.filter((one) => one.name !== name)
       const answers = await tryFrom(lab, node, pod, others)
       return others.map((one, at) => ({
-        name: `${name} -> ${one.name}:${one.port === 443 ? 6443 : one.port}/tcp`,
+        name: `${name} -> ${one.name}:${one.port}/tcp`,
         id: `${app} -> ${one.name === 'nodes' ? one.address : one.name.replace(`${space}/`, '')}`,
         works: answers[at],
       }))
