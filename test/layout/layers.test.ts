@@ -1,6 +1,6 @@
 import { globSync, readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { brokenRules, circles, layers } from './layers.ts'
+import { brokenRules, circles, layers, siblingCircles } from './layers.ts'
 
 test('no import goes upwards', () => {
   const files = globSync('{src,runbooks}/**/*.{ts,js,sh}')
@@ -13,9 +13,25 @@ test('no imports form a circle', () => {
   expect(circles(new Map(files.map((file) => [file, readFileSync(file, 'utf8')])))).toEqual([])
 })
 
-test.each(['moves', 'cluster', 'evidence'])('the folders within %s form no circle', (layer) => {
-  const texts = new Map(globSync(`src/${layer}/**/*.ts`).map((file) => [file, readFileSync(file, 'utf8')]))
-  expect(circles(texts, (file) => file.split('/').slice(0, 3).join('/'))).toEqual([])
+const textsIn = (folder: string) =>
+  new Map(globSync(`${folder}/**/*.ts`).map((file) => [file, readFileSync(file, 'utf8')]))
+
+test('no sibling folders form a circle', () => {
+  expect(siblingCircles(textsIn('src'))).toEqual([])
+})
+
+test.each(['moves', 'cluster', 'evidence', 'traffic'])('the folders and top files of %s form no circle', (layer) => {
+  expect(circles(textsIn(`src/${layer}`), (file) => file.split('/').slice(0, 3).join('/'))).toEqual([])
+})
+
+test('a circle of sibling folders is found at any depth, although no files form one', () => {
+  const texts = new Map([
+    ['src/x/y/a/one.ts', "import { b } from '../b/deep/one.ts'"],
+    ['src/x/y/b/two.ts', "import { c } from '../c/one.ts'"],
+    ['src/x/y/c/two.ts', "import type { A } from '../a/two.ts'"],
+  ])
+  expect(circles(texts)).toEqual([])
+  expect(siblingCircles(texts)).toEqual([['src/x/y/a', 'src/x/y/b', 'src/x/y/c']])
 })
 
 test('a circle through types is found', () => {

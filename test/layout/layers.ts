@@ -101,3 +101,15 @@ export function circles(texts: ReadonlyMap<string, string>, partOf = (file: stri
   for (const file of uses.keys()) walk(file, [])
   return found
 }
+
+/** The circles between folders that have the same parent. A folder counts with all that is below it. */
+export function siblingCircles(texts: ReadonlyMap<string, string>): string[][] {
+  const depthOf = (path: string) => path.split('/').length
+  const depths = Array.from({ length: Math.max(...texts.keys().map(depthOf)) - 1 }, (_, index) => index + 1)
+  return depths.flatMap((depth) => {
+    const start = (file: string, parts: number) => file.split('/').slice(0, parts).join('/')
+    const inFolders = [...texts].filter(([file]) => depthOf(file) > depth)
+    const families = Map.groupBy(inFolders, ([file]) => start(file, depth - 1))
+    return [...families.values()].flatMap((files) => circles(new Map(files), (file) => start(file, depth)))
+  })
+}

@@ -1,7 +1,7 @@
 import type { Node, Nodes } from '../../access/ssh/node.ts'
+import { onEach } from '../../access/ssh/on-each.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { onEach } from '../../traffic/flows/nodes.ts'
 import { type Attempt, parseAttempts } from '../../traffic/probes/attempts.ts'
 import type { ChosenPair } from '../../traffic/probes/candidates.ts'
 import { finishProbe, type Pace, probeContinuously, probeFolder, stopProbe } from '../../traffic/probes/continuous.ts'

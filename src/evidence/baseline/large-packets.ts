@@ -1,6 +1,6 @@
 import type { Nodes } from '../../access/ssh/node.ts'
+import { onEach } from '../../access/ssh/on-each.ts'
 import type { Facts } from '../../model/facts/facts.ts'
-import { onEach } from '../../traffic/flows/nodes.ts'
 import type { ChosenPair } from '../../traffic/probes/candidates.ts'
 import { sendLarge } from '../../traffic/probes/directions.ts'
 import { locate } from '../../traffic/probes/pairs.ts'

@@ -4,11 +4,11 @@ import { z } from 'zod'
 import type { KubeApi } from '../../access/kube/api.ts'
 import type { KubeFacts } from '../../access/kube/facts.ts'
 import type { Nodes } from '../../access/ssh/node.ts'
+import { onEach } from '../../access/ssh/on-each.ts'
 import { mustRun, script } from '../../access/ssh/run.ts'
-import { FailedError, MigrateError } from '../../base/errors.ts'
+import { FailedError } from '../../base/errors.ts'
 import { shellFile } from '../../base/shell-file.ts'
 import { podSuffix } from '../../cluster/pods/workload.ts'
-import { allEnded } from '../../engine/all-ended.ts'
 import type { Clock } from '../../engine/model.ts'
 import type { Naming } from './requests.ts'
 import { parseTable, type Table } from './table.ts'
@@ -33,17 +33,6 @@ export async function onService(
 ): Promise<string> {
   const command = script('flows', serviceScript, [what, service])
   return (await mustRun(nodes.get(node), { ...command, ...(what === 'read' ? reading : writing) })).stdout
-}
-
-/** A node that fails stops no other. @returns the results, and why some are missing */
-export async function onEach<T extends object | null>(names: readonly string[], work: (node: string) => Promise<T>) {
-  const caught = (error: unknown) => {
-    if (!(error instanceof MigrateError)) throw error
-    return error.message
-  }
-  const all = await allEnded(names.map((node) => work(node).catch(caught)))
-  const done = all.filter((one): one is Awaited<T> => typeof one !== 'string')
-  return { done, problems: all.filter((one) => typeof one === 'string') }
 }
 
 /** @throws FailedError */

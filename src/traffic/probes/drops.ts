@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto'
 import type { Node, Nodes } from '../../access/ssh/node.ts'
-import { onEach } from '../flows/nodes.ts'
+import { onEach } from '../../access/ssh/on-each.ts'
 import { askProbe } from './requests.ts'
 
 /** A megabyte grows as JSON. */
