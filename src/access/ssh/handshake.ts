@@ -1,7 +1,12 @@
 import net from 'node:net'
 import type { Duplex } from 'node:stream'
-import { type Config, NodeSSH } from 'node-ssh'
-import type { AuthHandlerMiddleware, KexAlgorithm, ServerHostKeyAlgorithm } from 'ssh2'
+import ssh2, {
+  type AuthHandlerMiddleware,
+  type Client,
+  type ConnectConfig,
+  type KexAlgorithm,
+  type ServerHostKeyAlgorithm,
+} from 'ssh2'
 import { MigrateError, messageOf } from '../../base/errors.ts'
 import { commandAsConnection } from '../../base/program.ts'
 import { type Carrier, handshakeMs, keepaliveMs } from './carrier.ts'
@@ -26,7 +31,8 @@ const keyExchanges: KexAlgorithm[] = [
 ]
 
 /**
- * Logs in with node-ssh.
+ * Logs in with the built-in client, which the inventory calls `node-ssh`. That package is not used: it would bring its own
+ * ssh2 1.x, and one copy of ssh2 refuses the keys and agents of another.
  * @param channel through a jump host; else it connects directly
  * @throws Lacking, HostKeyError, UnreachableError
  */
@@ -41,7 +47,8 @@ export async function handshake(endpoint: Endpoint, keys: KeyRing, channel: Dupl
   let keyError: unknown
   let connected = false
 
-  const timer = stopwatch(handshakeMs, () => ssh.connection?.destroy())
+  const client = new ssh2.Client()
+  const timer = stopwatch(handshakeMs, () => client.destroy())
   /** As ssh does: a key that cannot be used does not keep others from being tried. */
   const skipUnusable = (error: unknown): null => {
     if (!(error instanceof UnusableKeyError)) throw error
@@ -69,8 +76,8 @@ export async function handshake(endpoint: Endpoint, keys: KeyRing, channel: Dupl
   const { host, port, proxyCommand } = endpoint
   const socket =
     channel ?? (proxyCommand ? commandAsConnection(proxyCommand) : net.connect({ host, port, noDelay: true }))
-  const config: Config = {
-    sock: socket as NonNullable<Config['sock']>,
+  const config: ConnectConfig = {
+    sock: socket as NonNullable<ConnectConfig['sock']>,
     username: endpoint.user,
     algorithms: {
       kex: keyExchanges,
@@ -87,20 +94,14 @@ export async function handshake(endpoint: Endpoint, keys: KeyRing, channel: Dupl
     // The carrier decides when the server has been silent for too long.
     keepaliveCountMax: Number.POSITIVE_INFINITY,
   }
-  const ssh = new NodeSSH()
-  const connecting = ssh.connect(config)
-  const client = ssh.connection
-  // It stays, because a failed handshake may report two errors. See the carrier.
-  client?.on('error', () => {})
-  client?.on('connect', () => {
+  client.on('connect', () => {
     connected = true
   })
   try {
-    await connecting
-    if (!client) throw new Error('the connection was closed as soon as it was open')
+    await logIn(client, config)
     return nodeSshCarrier(client, socket)
   } catch (error) {
-    client?.destroy()
+    client.destroy()
     const orOwnSsh = (what: string | null, failure: unknown) =>
       what === null ? failure : new Lacking(endpoint.label, what, failure)
     if (hostKeyError !== null) throw orOwnSsh(mayHaveCertificate ? 'host certificates' : null, hostKeyError)
@@ -124,6 +125,16 @@ export async function handshake(endpoint: Endpoint, keys: KeyRing, channel: Dupl
   } finally {
     timer.stop()
   }
+}
+
+function logIn(client: Client, config: ConnectConfig): Promise<void> {
+  return new Promise((resolve, reject) => {
+    // This listener stays, because a failed handshake may report two errors. See the carrier.
+    client.on('error', reject)
+    client.once('close', () => reject(new Error('No response from server')))
+    client.once('ready', resolve)
+    client.connect(config)
+  })
 }
 
 function isRefusal(error: unknown): boolean {

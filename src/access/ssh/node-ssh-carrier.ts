@@ -4,11 +4,7 @@ import type { Client, ClientChannel } from 'ssh2'
 import { type Carrier, type Channel, keepaliveMs, keepalivesUnanswered } from './carrier.ts'
 import type { Ending } from './node.ts'
 
-/**
- * Commands go to ssh2 directly, because node-ssh reports a connection that is lost in a command like a success without an exit code
- * (ssh2 1.17.0, node-ssh 13.2.1).
- * @param client logged in already, over `socket`
- */
+/** @param client logged in already, over `socket` */
 export function nodeSshCarrier(client: Client, socket: Duplex): Carrier {
   let silence: NodeJS.Timeout | undefined
   return {
@@ -24,7 +20,7 @@ export function nodeSshCarrier(client: Client, socket: Duplex): Carrier {
     },
     start(line, answer) {
       client.exec(line, (error, channel) => {
-        if (!error) return answer(channelOf(channel))
+        if (!error) return answer(channelOf(closingAtOnce(channel)))
         // With a `reason`, the session was refused and the command was not sent. Without one, it may have been.
         if ('reason' in error) return answer({ refused: error.message })
         answer({ failed: `the server did not accept the command: ${error.message}` })
@@ -32,7 +28,7 @@ export function nodeSshCarrier(client: Client, socket: Duplex): Carrier {
     },
     forward(host, port, answer) {
       client.forwardOut('127.0.0.1', 0, host, port, (error, channel) =>
-        answer(error ? new Error(error.message.replace('(SSH) Channel open failure: ', '')) : channel),
+        answer(error ? new Error(error.message.replace('(SSH) Channel open failure: ', '')) : closingAtOnce(channel)),
       )
     },
     destroy() {
@@ -44,6 +40,19 @@ export function nodeSshCarrier(client: Client, socket: Duplex): Carrier {
       else socket.destroy()
     },
   }
+}
+
+/**
+ * ssh2 2.1.0 puts off the close of a channel until it has sent the input that waits in `_chunk` (lib/Channel.js). A command that
+ * was abandoned would keep its session, and could get all of its input later.
+ */
+function closingAtOnce(channel: ClientChannel): ClientChannel {
+  const close = channel.close.bind(channel)
+  channel.close = () => {
+    Object.assign(channel, { _chunk: undefined })
+    close()
+  }
+  return channel
 }
 
 function channelOf(channel: ClientChannel): Channel {

@@ -9,6 +9,7 @@ import type { SshNode } from '../../../src/access/ssh/ssh-node.ts'
 import { neverMs } from '../../support/never.ts'
 import { type Exec, type FakeOptions, type FakeSshd, fakeSshd, nodeOn, runInShell } from './fake-sshd.ts'
 import { keyPair } from './key-pair.ts'
+import { reach, realSshd, someKeys } from './real-sshd.ts'
 
 const open: { stop(): Promise<void> }[] = []
 const nodes: SshNode[] = []
@@ -388,8 +389,11 @@ process.stdin.pipe(socket).pipe(process.stdout)`,
   })
 
   test('a server that offers only group exchange is refused', async () => {
-    const s = await server({ config: { algorithms: { kex: ['diffie-hellman-group-exchange-sha256'] } } })
-    await expect(node(s).run(sh('true'))).rejects.toThrow(/no matching key exchange/)
+    // ssh2's server can't offer it.
+    const s = await realSshd(someKeys(), ['KexAlgorithms diffie-hellman-group-exchange-sha256'])
+    await expect(reach([s.host('n1', { client: 'node-ssh' })]).node.run(sh('true'))).rejects.toThrow(
+      /no matching key exchange/,
+    )
   })
 
   test('goes through a jump host, whose key is checked too', async () => {
