@@ -19,7 +19,6 @@ import { freshLab } from '../lab/support/fresh-lab.ts'
 import { onNode } from '../lab/support/lab-access.ts'
 import { everyNodeReady } from '../lab/support/nodes-ready.ts'
 import { traces } from '../lab/support/traces.ts'
-import { previousRelease } from '../slow/commits.ts'
 import { buildProgramOf, checkOut } from '../support/earlier-release.ts'
 import {
   addPolicies,
@@ -33,6 +32,7 @@ import {
 } from './in-place/policies.ts'
 import { applyUsualValues, tryBadValue, writeValues } from './in-place/values.ts'
 import { victim, watched, withoutVictim } from './in-place/watched.ts'
+import { previousRelease } from './stories.ts'
 import { type Scene, tell } from './tell.ts'
 
 const polling = { interval: 2_000, timeout: 300_000 }
@@ -70,7 +70,7 @@ async function build(name: string): Promise<void> {
 }
 
 async function earlierOperator(lab: Lab): Promise<Operator> {
-  const clone = await checkOut(await previousRelease())
+  const clone = await checkOut(previousRelease.commit)
   await buildProgramOf(clone)
   return await operatorOf(lab, join(clone, 'src/cli/main.js'))
 }
@@ -143,6 +143,7 @@ tell('in-place', {
     },
     async 'previous-release'({ lab }) {
       const earlier = await earlierOperator(lab)
+      expect(await earlier.must('--version')).toContain(previousRelease.version)
       await watched(lab, () => beginRun(earlier))
     },
     kill: ({ lab, operator }) =>

@@ -1,5 +1,8 @@
 /** The core: what each release must pass. Each story uses one cluster, and each part begins from a state of it. docs/testing.md#the-core */
 
+/** The last commit of the minor release before this one. It begins the run of the first story. */
+export const previousRelease = { version: '0.34.0', commit: '77fe94cf' }
+
 export interface Part {
   name: string
   /** Absent: the part builds the cluster. */

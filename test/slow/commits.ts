@@ -1,7 +1,5 @@
 import { hash } from 'node:crypto'
-import semver from 'semver'
 import { mustRun } from '../../src/base/program.ts'
-import { toolVersion } from '../../src/base/version.ts'
 import { root } from './catalog.ts'
 
 /** The slow tests run as root, often in a clone that belongs to another user. */
@@ -27,11 +25,4 @@ export async function codeNow(): Promise<string> {
   const files = await git('ls-tree', '-r', 'HEAD', '--', 'src', 'runbooks', 'node-program', 'package-lock.json')
   const own = files.split('\n').filter((line) => !line.endsWith('src/cluster/cilium/tested.json'))
   return hash('sha256', own.join('\n')).slice(0, 12)
-}
-
-/** The last commit of the minor release before this one. */
-export async function previousRelease(): Promise<string> {
-  const minor = `"version": "${semver.major(toolVersion())}.${semver.minor(toolVersion())}.`
-  const raised = await git('log', '--format=%H', '-S', minor, '--', 'package.json')
-  return await git('rev-parse', '--verify', `${raised.split('\n').at(-1)}^`)
 }

@@ -1,8 +1,10 @@
 import { globSync, mkdtempDisposableSync, readdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import semver from 'semver'
 import { expect, test } from 'vitest'
-import { stories } from '../core/stories.ts'
+import { toolVersion } from '../../src/base/version.ts'
+import { previousRelease, stories } from '../core/stories.ts'
 import { choose, slowTests } from './catalog.ts'
 import { readRecord, recordFile, runsOf, whyDue, writeEntry } from './record.ts'
 import { outcomeOf } from './run.ts'
@@ -27,6 +29,10 @@ test('by their records, the slow tests take at most eight hours', () => {
 
 test.each(Object.entries(stories))('each part of %s begins where the one before it ends', (_name, { parts }) => {
   expect([...parts.map(({ from }) => from), undefined]).toEqual([undefined, ...parts.map(({ to }) => to)])
+})
+
+test('the previous release of the core is of the minor release before this one', () => {
+  expect(semver.minor(previousRelease.version), 'edit test/core/stories.ts').toBe(semver.minor(toolVersion()) - 1)
 })
 
 test('a name chooses one test, a kind or a story all of its tests, and a mistake none', () => {

@@ -26,7 +26,7 @@ const json = async (operator: Operator, ...args: string[]) =>
   JSON.parse((await operator.migrate([...args, '--json'])).stdout)
 
 /** What blocks a run: the names that the inventory could accept, or else the findings' ids. */
-export async function blockersOf(operator: Operator): Promise<string[]> {
+async function blockersOf(operator: Operator): Promise<string[]> {
   const { findings } = await json(operator, 'preflight')
   return [
     ...new Set<string>(findings.flatMap(({ level, id, accept = [id] }) => (level === 'blocks' ? accept : []))),
@@ -98,8 +98,10 @@ export async function clearBlockers({ lab, operator }: Scene): Promise<void> {
   const closing = ['from-tunnel', 'to-all-but-pods']
   // A range with the nodes also opens the NodePorts and host ports there.
   const opening = ['to-all-but-pods', 'to-lan', 'to-pods', 'to-ten'].map((one) => `policy-opens:${space}/${one}`)
+  // A flow that the nodes still remember can block beside its policy.
+  const ofPolicies = (await blockersOf(operator)).filter((one) => one.startsWith('policy-'))
   expect
-    .soft(await blockersOf(operator))
+    .soft(ofPolicies)
     .toEqual([...closing.map((one) => `policy-closes:${space}/${one}`), ...opening])
   const folder = join(operator.home, 'edited')
   await operator.must('policies', '-o', folder)
