@@ -5,10 +5,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { waitUntil } from '../src/lab/host.ts'
 import { find } from '../src/lab/lab.ts'
-import { healthy } from '../test/lab/support/failing-workloads.ts'
 import { onNode } from '../test/lab/support/lab-access.ts'
 import { mustMigrate } from '../test/lab/support/migrate.ts'
 import { applyAndWait } from './in-place/workload.ts'
+import { shop } from './support/shop.ts'
 
 const lab = find(process.argv[2])
 const [watchedS, measuredS] = [100, 60]
@@ -34,7 +34,7 @@ awk '{ sum += $14 + $15 } END { print sum * 10000 }' $(pgrep -f ' [w]atch-openin
 const read = () =>
   Promise.all(lab.nodes.map(async ({ name }) => (await onNode(lab, name, counters)).trim().split('\n').map(Number)))
 
-await applyAndWait(lab, healthy)
+await applyAndWait(lab, shop)
 const web = await onNode(lab, 's1', "k3s kubectl -n shop get pods -l app=web -o 'jsonpath={.items[0].status.podIP}'")
 const netns = "$(grep -l nosy /var/lib/cni/results/*-eth0 | xargs grep -oh '/var/run/netns/[a-z0-9-]*' | head -1)"
 await onNode(

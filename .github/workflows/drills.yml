@@ -14,27 +14,10 @@ jobs:
       fail-fast: false
       matrix:
         test:
-          - drill/certificates
-          - drill/controlled-test
-          - drill/diagnose
-          - drill/drained-by-hand
-          - drill/evidence-probes
-          - drill/failing-server
-          - drill/guard
           - drill/guard-machine
-          - drill/half-back
-          - drill/home
           - drill/installed
-          - drill/installed-library
-          - drill/lossy-line
-          - drill/migration-legacy
           - drill/orders
-          - drill/second-move
-          - drill/simulator
-          - drill/take-over
-          - drill/thin-line
           - drill/update
-          - drill/verify
           - drill/vm
     uses: ./.github/workflows/slow-test.yml
     with:

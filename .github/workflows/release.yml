@@ -1,4 +1,4 @@
-# A tag v1.2.3 publishes one program for each kind of machine, and a container image, once the tests and the gate have passed.
+# A tag v1.2.3 publishes one program for each kind of machine, and a container image, once the tests and the core have passed.
 name: release
 on:
   push:
@@ -23,13 +23,16 @@ jobs:
   test:
     uses: ./.github/workflows/test.yml
 
-  gate:
+  core:
+    strategy:
+      matrix:
+        test: [core/in-place, core/runbooks]
     uses: ./.github/workflows/slow-test.yml
     with:
-      test: gate/vxlan
+      test: ${{ matrix.test }}
 
   package:
-    needs: [version, test, gate]
+    needs: [version, test, core]
     strategy:
       matrix:
         os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]

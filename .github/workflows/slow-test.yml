@@ -1,4 +1,4 @@
-# One slow test, for drills.yml, real.yml and release.yml. What it records is kept as a patch, also if it failed.
+# One slow test or one story of the core, for drills.yml, real.yml and release.yml. What it records is kept as a patch, also if it failed.
 name: slow test
 on:
   workflow_call:
@@ -37,8 +37,6 @@ jobs:
       - run: npm ci
       # A node that is a container can't load them.
       - run: sudo modprobe -a br_netfilter overlay vxlan wireguard ip_set xt_set xt_socket sch_ingress cls_bpf
-      - if: inputs.test == 'real/default-k3s'
-        run: curl --fail --silent --show-error --location --output install-k3s.sh https://get.k3s.io
       - if: inputs.test == 'real/metallb'
         run: |
           curl --fail --silent --show-error --location --output metallb.yaml \
@@ -75,7 +73,7 @@ jobs:
       - id: test
         run: |
           sudo env "PATH=$PATH" CI=true ALL_RELEASES=1 "REAL_K3S=$K3S" "REAL_CILIUM=$CILIUM" \
-            "REAL_INSTALL_SH=$PWD/install-k3s.sh" REAL_SSHD=/opt/openssh/bin/sshd "REAL_GATEWAY_API=$RUNNER_TEMP/gateway-api" \
+            REAL_SSHD=/opt/openssh/bin/sshd "REAL_GATEWAY_API=$RUNNER_TEMP/gateway-api" \
             "REAL_METALLB=$PWD/metallb.yaml" "REAL_METALLB_IMAGES=$PWD/metallb-controller.tar:$PWD/metallb-speaker.tar" \
             "REAL_ADD_ONS=$RUNNER_TEMP/add-ons" npm run test:slow -- --yes "$TEST"
       - if: always()

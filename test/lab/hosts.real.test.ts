@@ -1,7 +1,5 @@
-import { symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { tapWire } from '../../bench/gate/wiretap.ts'
 import { exitCodes } from '../../src/base/errors.ts'
 import { networkGuards } from '../../src/changes/guard/network-guards.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
@@ -10,7 +8,6 @@ import { waitUntil } from '../../src/lab/host.ts'
 import type { HostKind } from '../../src/lab/hosts/kinds.ts'
 import { find, type Lab, list } from '../../src/lab/lab.ts'
 import { defaultKernel } from '../../src/lab/vm/choice.ts'
-import { helm } from '../setup/tools.ts'
 import { type Operator, operatorOf } from './support/default-k3s/operator.ts'
 import { kubectl } from './support/default-k3s/ways.ts'
 import { accept } from './support/edit-inventory.ts'
@@ -22,46 +19,25 @@ import { fewPods, heldDuring, podsOf, wrongWays } from './support/vm/few-pods.ts
 
 // A move in place with agents that are virtual machines, one with the habits of RHEL and one with those of Ubuntu.
 // Each test starts where the one before it ended. REAL_LAB names a lab that stays.
-// With REAL_WIREGUARD the server needs a kernel of its own too, and two cores can't emulate a third node.
-const { REAL_LAB, REAL_WIREGUARD } = process.env
+const { REAL_LAB } = process.env
 const name = REAL_LAB ?? 'real-hosts'
-const flannelBackend = REAL_WIREGUARD ? 'wireguard-native' : 'vxlan'
-const host = new Map<string, HostKind>(
-  REAL_WIREGUARD
-    ? [['a1', 'ubuntu-like']]
-    : [
-        ['a1', 'rhel-like'],
-        ['a2', 'ubuntu-like'],
-      ],
-)
+const host = new Map<string, HostKind>([
+  ['a1', 'rhel-like'],
+  ['a2', 'ubuntu-like'],
+])
 let lab: Lab
 let operator: Operator
 
 beforeAll(async () => {
   const isThere = REAL_LAB !== undefined && list().some((one) => one.name === name && one.complete)
-  const vm = new Map((REAL_WIREGUARD ? ['all'] : [...host.keys()]).map((node) => [node, defaultKernel]))
+  const vm = new Map([...host.keys()].map((node) => [node, defaultKernel]))
   const shape = { servers: 1, agents: host.size, vm, host }
-  lab = isThere
-    ? find(name)
-    : await freshLab({ name, ...shape, flannelBackend, twin: fewPods, disabled: components, say: console.log })
+  lab = isThere ? find(name) : await freshLab({ name, ...shape, twin: fewPods, disabled: components, say: console.log })
   operator = await operatorOf(lab)
-  // Pre-flight blocks `install: helm` unless helm is on the PATH.
-  if (REAL_WIREGUARD && !isThere) symlinkSync(helm, join(operator.home, 'bin/helm'))
   // Emulated, Cilium's operator starts too slowly for its liveness probe.
-  const onServer = { replicas: 1, nodeSelector: { 'kubernetes.io/hostname': 's1' } }
-  // An emulated server has no time for Helm's job, or to renew a lease every 2 s.
-  const extraArgs = ['lease-duration=60s', 'renew-deadline=50s', 'retry-period=10s'].map(
-    (flag) => `--leader-election-${flag}`,
-  )
-  const cilium = REAL_WIREGUARD
-    ? { install: 'helm', values: { operator: { ...onServer, extraArgs } } }
-    : { values: { operator: onServer } }
-  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', ...cilium })
-  accept(
-    operator,
-    'bandwidth-limit:few/door',
-    ...(REAL_WIREGUARD ? ['wireguard-untested', 'outside -> open:nodes:8473/udp'] : []),
-  )
+  const values = { operator: { replicas: 1, nodeSelector: { 'kubernetes.io/hostname': 's1' } } }
+  if (!operator.hasInventory()) await operator.init({ podCidr: 'keep', values })
+  accept(operator, 'bandwidth-limit:few/door')
 })
 afterAll(() => (REAL_LAB === undefined ? takeDown(name) : undefined))
 
@@ -74,7 +50,7 @@ const pods = async () =>
 /** An emulated node is late at will, so this asks that nothing is lost, and only prints how long it took. */
 async function expectNothingLost(what: string, work: () => Promise<unknown>): Promise<void> {
   expect(await wrongWays(lab)).toEqual([])
-  const [before, endTap, since] = [await pods(), await tapWire(lab), performance.now()]
+  const [before, since] = [await pods(), performance.now()]
   const held = async (to: string, during: () => Promise<unknown>) => {
     const silenceMs = await heldDuring(lab, during, to)
     console.log(`${what}: the longest silence of the connection to ${to} was ${silenceMs} ms`)
@@ -83,13 +59,7 @@ async function expectNothingLost(what: string, work: () => Promise<unknown>): Pr
   // What was lost matters most when the work has failed.
   const tried = () => work().catch((error) => expect.soft(error, what).toBeUndefined())
   await held('guarded', () => held('door', tried))
-  const [tookS, { frames, marked, missed }] = [Math.round((performance.now() - since) / 1000), await endTap()]
-  console.log(`${what} took ${tookS} s. With ${flannelBackend}, ${marked} of ${frames} frames showed the payload`)
-  expect.soft({ hasFrames: frames > 0, isReadable: marked > 0, missed }).toEqual({
-    hasFrames: true,
-    isReadable: flannelBackend === 'vxlan',
-    missed: 0,
-  })
+  console.log(`${what} took ${Math.round((performance.now() - since) / 1000)} s`)
   expect.soft(await pods()).toEqual(before)
   expect.soft(await wrongWays(lab)).toEqual([])
 }
@@ -147,12 +117,6 @@ async function restartAndReload(): Promise<void> {
   await waysRecover()
 }
 
-// Not with firewalld: on flannel, its reload opens the policies until kube-router's next sync.
-test.runIf(REAL_WIREGUARD)(
-  'on flannel, for comparison, the network manager is restarted and the firewall reloaded',
-  () => expectNothingLost('The restarts and reloads on flannel', restartAndReload),
-)
-
 test('running pods move to the trial', async () => {
   const command = operator.newestRun() === undefined ? 'run' : 'resume'
   await expectNothingLost('The move to the trial', () =>
@@ -182,23 +146,20 @@ test('the rollback leaves nothing', async () => {
   for (const { name } of lab.nodes) expect(await traces(lab, name)).toBe('')
 })
 
-test.skipIf(REAL_WIREGUARD)(
-  'under SELinux, a guard restores the link, a route and the rules of a node that is cut off',
-  async () => {
-    const rhel = 'a1'
-    const node = labNode(lab, rhel)
-    const guards = networkGuards({ get: () => node }, 600_000)
-    const [route, rule] = ['192.0.2.0/24 via 192.168.77.1', 'OUTPUT -t raw -d 192.0.2.1 -j DROP']
-    await lines(rhel, `ip route add ${route}`, `iptables -A ${rule}`)
-    await guards.arm(rhel, 'r1', { agent: false, tables: ['ip-nft raw'] }, 15_000)
-    await lines(rhel, `iptables -D ${rule}`, '(sleep 1; ip link set eth0 down) > /dev/null 2>&1 &')
-    const fired = await waitUntil({ waitingFor: () => 'the guard', timeoutMs: 300_000, everyMs: 2_000 }, async () => {
-      // The node does not answer until then.
-      const state = await guards.look(rhel, 'r1').catch(() => undefined)
-      return state?.kind === 'fired' ? state : undefined
-    })
-    expect(fired).toMatchObject({ whole: true, failed: [], done: expect.arrayContaining(['set eth0 up']) })
-    expect(await lines(rhel, `ip route delete ${route}`, `iptables -D ${rule}`, 'getenforce')).toEqual(['Enforcing'])
-    await guards.forget(rhel, 'r1')
-  },
-)
+test('under SELinux, a guard restores the link, a route and the rules of a node that is cut off', async () => {
+  const rhel = 'a1'
+  const node = labNode(lab, rhel)
+  const guards = networkGuards({ get: () => node }, 600_000)
+  const [route, rule] = ['192.0.2.0/24 via 192.168.77.1', 'OUTPUT -t raw -d 192.0.2.1 -j DROP']
+  await lines(rhel, `ip route add ${route}`, `iptables -A ${rule}`)
+  await guards.arm(rhel, 'r1', { agent: false, tables: ['ip-nft raw'] }, 15_000)
+  await lines(rhel, `iptables -D ${rule}`, '(sleep 1; ip link set eth0 down) > /dev/null 2>&1 &')
+  const fired = await waitUntil({ waitingFor: () => 'the guard', timeoutMs: 300_000, everyMs: 2_000 }, async () => {
+    // The node does not answer until then.
+    const state = await guards.look(rhel, 'r1').catch(() => undefined)
+    return state?.kind === 'fired' ? state : undefined
+  })
+  expect(fired).toMatchObject({ whole: true, failed: [], done: expect.arrayContaining(['set eth0 up']) })
+  expect(await lines(rhel, `ip route delete ${route}`, `iptables -D ${rule}`, 'getenforce')).toEqual(['Enforcing'])
+  await guards.forget(rhel, 'r1')
+})

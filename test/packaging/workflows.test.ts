@@ -10,6 +10,7 @@ import { choose, slowTests } from '../slow/catalog.ts'
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const read = (file: string) => readFileSync(`${root}${file}`, 'utf8')
 const jobsOf = (name: string) => parse(read(`.github/workflows/${name}`)).jobs
+const namesOf = (tests) => tests.map(({ name }) => name).sort()
 
 test.each(readdirSync(`${root}.github/workflows`))(
   '%s is YAML, and each of its steps runs or uses something',
@@ -38,27 +39,19 @@ test('each test file is run by .ci/run or by a workflow', () => {
 })
 
 test('each slow test has a weekly job', () => {
-  const { gate, 'own-cluster': real } = jobsOf('real.yml')
+  const { 'on-releases': onReleases, 'own-cluster': real } = jobsOf('real.yml')
   const names = [
     ...[jobsOf('drills.yml').drill, real].flatMap(({ strategy }) => strategy.matrix.test),
-    ...gate.strategy.matrix.include.map(({ test }) => test),
+    ...onReleases.strategy.matrix.include.map(({ test }) => test),
   ]
-  expect([...new Set(names)].sort()).toEqual(slowTests.map(({ name }) => name).sort())
+  expect(namesOf(choose(names))).toEqual(namesOf(slowTests))
 })
 
 test('that job sets each variable without which a real test is skipped or fails', () => {
   const { run } = jobsOf('slow-test.yml').run.steps.find(({ id }) => id === 'test')
   // Without REAL_IMAGES and REAL_CHART, a test downloads the releases.
-  const withDefault = [
-    'REAL_IMAGES',
-    'REAL_CHART',
-    'REAL_LAB',
-    'REAL_SERVERS',
-    'REAL_KERNEL',
-    'REAL_TRIAL',
-    'REAL_WIREGUARD',
-  ]
-  const needed = choose(['real']).flatMap(({ file }) => read(file).match(/REAL_[A-Z0-9_]+/g) ?? [])
+  const withDefault = ['REAL_IMAGES', 'REAL_CHART', 'REAL_LAB']
+  const needed = choose(['core', 'real']).flatMap(({ file }) => read(file).match(/REAL_[A-Z0-9_]+/g) ?? [])
   expect(needed.filter((name) => !withDefault.includes(name) && !run.includes(`${name}=`))).toEqual([])
 })
 
@@ -68,11 +61,13 @@ test('the gate runs on each backend', () => {
   expect(new Set(backends)).toEqual(new Set(backendNames))
 })
 
-test('nothing is published before both test commands and the gate have passed', () => {
-  const { version: _, test: tests, gate, package: packed, publish, ...others } = jobsOf('release.yml')
+test('nothing is published before both test commands and the core have passed', () => {
+  const { version: _, test: tests, core, package: packed, publish, ...others } = jobsOf('release.yml')
   expect(tests.uses).toBe('./.github/workflows/test.yml')
   const lastSteps = Object.values(jobsOf('test.yml')).map(({ steps }) => steps.at(-1).run)
   expect(lastSteps).toEqual(['npm cit', expect.stringMatching(/ npm run test:nodes -- --yes$/)])
-  expect(gate).toEqual({ uses: './.github/workflows/slow-test.yml', with: { test: 'gate/vxlan' } })
-  expect([packed.needs, publish.needs, others]).toEqual([['version', 'test', 'gate'], 'package', {}])
+  expect(core.uses).toBe('./.github/workflows/slow-test.yml')
+  expect(core.with.test).toContain('matrix.test')
+  expect(namesOf(choose(core.strategy.matrix.test))).toEqual(namesOf(choose(['core'])))
+  expect([packed.needs, publish.needs, others]).toEqual([['version', 'test', 'core'], 'package', {}])
 })

@@ -1,9 +1,7 @@
-import { readdirSync, readFileSync } from 'node:fs'
 import { z } from 'zod'
 import type { Ended } from '../../../src/base/program.ts'
 import type { FaultPoint } from '../../../src/engine/fault-point.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
-import { type Attempt, parseAttempts } from '../../../src/traffic/probes/attempts.ts'
 
 /** Runs `migrate` on the operator's side. `killAt`: the fault point that kills it, like a power cut. */
 export function migrate(
@@ -27,15 +25,6 @@ const lastLines = (text: string) => text.trimEnd().split('\n').slice(-25).join('
 /** Exit code of a program that was killed with SIGKILL. */
 export const killed = 128 + 9
 
-/** Runs `migrate` until it dies at `killAt`. Throws when it ended in any other way. */
-export async function migrateUntil(lab: Lab, killAt: `${FaultPoint}:${string}`, ...args: string[]): Promise<void> {
-  const { code, stdout, stderr } = await migrate(lab, args, killAt)
-  if (code === killed) return
-  throw new Error(
-    `migrate ${args.join(' ')} should have been killed at ${killAt}, but ended with ${code}:\n${lastLines(stdout)}\n${stderr}`,
-  )
-}
-
 const planSchema = z.looseObject({
   changesDigest: z.string(),
   steps: z.array(
@@ -58,20 +47,8 @@ const planSchema = z.looseObject({
     }),
   ),
 })
-export type PlanJson = z.infer<typeof planSchema>
+type PlanJson = z.infer<typeof planSchema>
 
 export async function planOf(lab: Lab, ...args: string[]): Promise<PlanJson> {
   return planSchema.parse(JSON.parse(await mustMigrate(lab, 'plan', '--json', ...args)))
-}
-
-/** What the probing of the newest run saw. */
-export function attemptsOfNewestRun(lab: Lab): Attempt[] {
-  const runs = `${lab.stateDir}/.migrate/${lab.name}/runs`
-  const newest = readdirSync(runs).sort().at(-1) ?? ''
-  const folder = `${runs}/${newest}/probe`
-  const files = readdirSync(folder).filter((name) => name.endsWith('.tsv'))
-  const parsed = files.map((name) => parseAttempts(readFileSync(`${folder}/${name}`, 'utf8')))
-  const broken = parsed.reduce((sum, one) => sum + one.broken, 0)
-  if (broken > 0) throw new Error(`${broken} lines of the probing in ${folder} cannot be read`)
-  return parsed.flatMap(({ attempts }) => attempts)
 }

@@ -96,7 +96,7 @@ function destinations(lab: Lab, objects: readonly ClusterObject[]): Destination[
 }
 
 /** The network namespace of each pod on a node. */
-export async function podNetworksOn(lab: Lab, node: string): Promise<{ id: string; netns: string }[]> {
+async function podNetworksOn(lab: Lab, node: string): Promise<{ id: string; netns: string }[]> {
   const { stdout } = await lab.exec(node, [
     'sh',
     '-c',

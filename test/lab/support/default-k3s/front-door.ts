@@ -18,7 +18,7 @@ import {
 import type { Scenario } from '../../../../src/lab/scenarios/scenario.ts'
 
 export const ports = { ingress: 80, loadBalancer: 8081, host: 9100 }
-export const apiGroup = 'practice.example.org'
+const apiGroup = 'practice.example.org'
 
 interface Certificate {
   cert: string

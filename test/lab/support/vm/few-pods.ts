@@ -6,8 +6,6 @@ import { run } from '../../../../src/base/program.ts'
 import type { Lab } from '../../../../src/lab/lab.ts'
 import { app, deployment, namespace, policy, server, service } from '../../../../src/lab/scenarios/manifests.ts'
 import type { Scenario } from '../../../../src/lab/scenarios/scenario.ts'
-import { isVm } from '../../../../src/lab/vm/qemu.ts'
-import { sshCommand } from '../../../../src/lab/vm/ssh.ts'
 import { onNode } from '../lab-access.ts'
 
 const space = 'few'
@@ -41,7 +39,6 @@ export const fewPods: Scenario = {
   },
 }
 
-/** Asked on the server, which may be a virtual machine. kubectl takes one that is emulated too long. */
 export async function podsOf(lab: Lab): Promise<Pod[]> {
   const keys = '--cacert server-ca.crt --cert client-admin.crt --key client-admin.key'
   const ask = `cd /var/lib/rancher/k3s/server/tls && curl -sSf ${keys} https://127.0.0.1:6443/api/v1/pods`
@@ -54,14 +51,9 @@ async function podCalled(lab: Lab, name: string): Promise<Pod> {
   return pod
 }
 
-/** What runs a program of the pod's node in the pod's network. */
+/** What runs a program in the network of a pod on the server. */
 async function inPod(lab: Lab, name: string, ...argv: string[]): Promise<[string, ...string[]]> {
-  const pod = await podCalled(lab, name)
-  const node = pod.node ?? ''
-  if (!isVm(lab.name, node)) return ['nsenter', `--net=${namespaceOfPod(lab.name, pod)}`, '--', ...argv]
-  const cgroups = `grep -l '${pod.uid.replaceAll('-', '.')}' /proc/[0-9]*/cgroup | head -1`
-  const network = (await onNode(lab, node, cgroups)).trim().replace('cgroup', 'ns/net')
-  return sshCommand(lab.name, node, ['nsenter', `--net=${network}`, '--', ...argv])
+  return ['nsenter', `--net=${namespaceOfPod(lab.name, await podCalled(lab, name))}`, '--', ...argv]
 }
 
 /** The ways to the agent's pods that are open and should be shut, or shut and should be open. */
@@ -83,9 +75,6 @@ export async function wrongWays(lab: Lab): Promise<string[]> {
   return (await Promise.all(tried)).flat()
 }
 
-/** What bench/gate/wiretap.py looks for. */
-const payload = '\nkubernetes\x07default\x03svc'
-
 /**
  * Holds one connection from `client` to another pod while `work` runs.
  * @returns its longest silence in ms. null: it was lost
@@ -96,7 +85,7 @@ export async function heldDuring(lab: Lab, work: () => Promise<unknown>, to = 'g
   const [program, ...words] = await inPod(lab, 'client', 'bash', '-c', relay)
   const { stdin, stdout } = spawn(program, words, { stdio: ['pipe', 'pipe', 'inherit'] })
   stdin.on('error', () => {})
-  const sending = setInterval(() => stdin.write(payload), 200)
+  const sending = setInterval(() => stdin.write('.'), 200)
   const isAnswered = () => once(stdout, 'data', { signal: AbortSignal.timeout(30_000) }).then(Boolean, () => false)
   try {
     if (!(await isAnswered())) throw new Error(`client does not reach ${to}`)
