@@ -1,5 +1,5 @@
 /**
- * `npm run gate`: the gate of a release, on one real cluster. docs/testing.md#the-gate has its options.
+ * `npm run gate`: a move under measurement, on one real cluster. docs/testing.md#the-gate has its options.
  * It exits with 1 if a part failed, and then leaves the cluster for a look.
  */
 
@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { availableParallelism, release } from 'node:os'
 import { basename, join, relative, resolve } from 'node:path'
-import { Command, InvalidArgumentError, Option } from 'commander'
+import { Command, Option } from 'commander'
 import { duration } from '../../src/base/duration.ts'
 import { InputError, MigrateError } from '../../src/base/errors.ts'
 import { toolVersion } from '../../src/base/version.ts'
@@ -29,7 +29,6 @@ import { startWithoutJoiner } from './day-after/new-node.ts'
 import { nextCilium } from './day-after/next-cilium.ts'
 import { dayParts, prepareDay } from './day-after/parts.ts'
 import { fromServiceLbParts, leftOut } from './destinations.ts'
-import { livingPart } from './living.ts'
 import { partsFrom, prepare } from './parts.ts'
 import { type PlannedPart, runPart, verdictLine, verdictText } from './report.ts'
 import {
@@ -37,12 +36,8 @@ import {
   destinationNames,
   fileNameOf,
   type Part,
-  type Preparation,
-  preparations,
   type Result,
   resultsFolder,
-  type Services,
-  serviceChoices,
   stagesSummed,
 } from './result.ts'
 import { startDatastore } from './usual/datastore.ts'
@@ -57,20 +52,13 @@ interface Options {
   flannelBackend: Backend
   dualStack?: true
   servers: string
-  oldIptables?: Preparation[]
-  seed?: number
-  dayAfter?: Services
+  dayAfter?: true
   destination?: DestinationName
   nextImages?: string
   nextChart?: string
   ciliumCli?: string
   flux?: string
   addOns?: string
-}
-
-function seedOf(text: string): number {
-  if (!/^\d{1,5}$/.test(text)) throw new InvalidArgumentError('Expected up to five digits.')
-  return Number(text)
 }
 
 const options = new Command('npm run gate --')
@@ -81,21 +69,11 @@ const options = new Command('npm run gate --')
   .addOption(new Option('--flannel-backend <kind>').choices(backendNames).default('vxlan'))
   .option('--dual-stack', 'pods and Services have IPv6 addresses too')
   .addOption(new Option('--servers <n>', 'one has an agent beside it').choices(['1', '3']).default('1'))
-  .option('--seed <n>', 'only a move, with the events of this seed. One more agent joins in it', seedOf)
-  .addOption(
-    new Option('--old-iptables <way...>', 'for each way to prepare it, one node has iptables 1.8.7')
-      .choices(preparations)
-      .conflicts('seed'),
-  )
-  .addOption(
-    new Option('--day-after <services>', 'what follows a move, after which this serves Services')
-      .choices(serviceChoices)
-      .conflicts(['seed', 'servers', 'oldIptables', 'dualStack', 'flannelBackend']),
-  )
+  .addOption(new Option('--day-after', 'what follows a move').conflicts(['servers', 'dualStack', 'flannelBackend']))
   .addOption(
     new Option('--destination <name>', 'a gate whose values end with a pool of addresses')
       .choices(destinationNames)
-      .conflicts(['seed', 'dayAfter', 'oldIptables', 'dualStack', 'flannelBackend']),
+      .conflicts(['dayAfter', 'dualStack', 'flannelBackend']),
   )
   .option('--next-images <dir>', "without a network, for --day-after: image archives of Cilium's next series")
   .option('--next-chart <file>', 'without a network, for --day-after: its packed chart')
@@ -106,7 +84,7 @@ const options = new Command('npm run gate --')
   .opts<Options>()
 const { destination } = options
 const isUsual = destination === 'usual'
-const name = options.dayAfter ? `day-after-${options.dayAfter}` : destination ? `gate-${destination}` : 'gate'
+const name = options.dayAfter ? 'day-after' : destination ? `gate-${destination}` : 'gate'
 
 async function chosenK3s(): Promise<RealK3s & { chart: Chart }> {
   if ((options.ciliumCli || options.flux) && !options.images)
@@ -128,24 +106,22 @@ async function gate(): Promise<Result> {
   const started = new Date()
   const commit = await commitNow()
   const chosen = await chosenK3s()
-  const day = options.dayAfter && { services: options.dayAfter, next: await nextCilium(options, chosen.chart.version) }
+  const day = options.dayAfter && { next: await nextCilium(options, chosen.chart.version) }
   // The nodes reach no registry, so they have the images of the upgrade from the start.
   const k3s = { ...chosen, archives: [...new Set([...chosen.archives, ...(day?.next.archives ?? [])])] }
-  const ciliumCli = day || destination || options.seed !== undefined ? undefined : options.ciliumCli
+  const ciliumCli = day || destination ? undefined : options.ciliumCli
   const given = [options.chart, ciliumCli, ...(day ? [options.nextChart, options.flux] : [])]
   const files = [k3s.binary, ...k3s.archives, ...given.flatMap((file) => file ?? [])]
   const sums = files.map((file) => [basename(file), createHash('sha256').update(readFileSync(file)).digest('hex')])
   const areLocal = options.images !== undefined
   const builds = { ...(await readBuilds(chosen, areLocal)), sha256: Object.fromEntries(sums) }
   const dayAfter = day && {
-    services: day.services,
     nextCilium: buildOf({ version: day.next.chart.version }, areLocal, 'REAL_NEXT_CILIUM_BUILD'),
     hasFlux: Boolean(options.flux),
   }
-  const { flannelBackend, dualStack = false, seed } = options
-  const oldIptables = options.oldIptables && [...new Set(options.oldIptables)]
+  const { flannelBackend, dualStack = false } = options
   const servers = Number(options.servers)
-  const agents = (servers === 1 || destination ? 1 : 0) + (seed !== undefined || day ? 1 : 0)
+  const agents = (servers === 1 || destination ? 1 : 0) + (day ? 1 : 0)
   // With an external database, two servers can each do without the other.
   const shape = isUsual ? { servers: 2, agents: 0 } : { servers, agents }
 
@@ -184,14 +160,12 @@ async function gate(): Promise<Result> {
       const owners = {
         whole: lab,
         operator,
-        services: day.services,
         chart: k3s.chart,
         next: day.next.chart,
         flux: options.flux,
       }
       later = dayParts(owners, await prepareDay(owners))
-    } else if (seed !== undefined) later = [await livingPart(lab, operator, seed)]
-    else if (isUsual) {
+    } else if (isUsual) {
       await planUsual(lab, operator)
       later = await usualParts(lab, operator)
     } else if (destination) {
@@ -199,7 +173,7 @@ async function gate(): Promise<Result> {
       workload = await countWorkload(lab)
     } else {
       const afterCommit = ciliumCli ? [await ciliumToolsPart(lab, operator, resolve(ciliumCli))] : []
-      later = partsFrom(await prepare(lab, operator, { backend: flannelBackend, oldIptables, probes }), afterCommit)
+      later = partsFrom(await prepare(lab, operator, { backend: flannelBackend, probes }), afterCommit)
       workload = await countWorkload(lab)
     }
     return { problems: [] }
@@ -220,8 +194,6 @@ async function gate(): Promise<Result> {
     machine: { linux: release(), cores: availableParallelism() },
     cluster: { backend: flannelBackend, isDualStack: dualStack, ...shape },
     ...(workload && { workload }),
-    ...(oldIptables && { oldIptables }),
-    ...(seed !== undefined && { seed }),
     ...(dayAfter && { dayAfter }),
     ...(destination && { destination: { name: destination, leftOut: isUsual ? [] : [...leftOut] } }),
     ...stagesSummed(parts),

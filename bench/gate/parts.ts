@@ -11,9 +11,7 @@ import { addWorkload as addMatrix } from '../matrix/workload.ts'
 import { acceptedDoor, closeDoors, type Doors } from './doors.ts'
 import { addEntrances, type Entrances, holdEntrances } from './entrances.ts'
 import { leftovers, nothingOnNodes, ofFlannel, probed } from './judges.ts'
-import { addOldHosts } from './old-hosts.ts'
 import type { Judged, PlannedPart } from './report.ts'
-import type { Preparation } from './result.ts'
 import { trialBesideEnd } from './trial-and-end.ts'
 import {
   agentsSay,
@@ -58,16 +56,14 @@ async function acceptDoor(operator: Operator): Promise<void> {
 
 interface Wanted {
   backend: Backend
-  oldIptables: readonly Preparation[] | undefined
   /** Gets what runs until the gate ends. */
   probes: AsyncDisposableStack
 }
 
-export async function prepare(lab: Lab, operator: Operator, { backend, oldIptables, probes }: Wanted): Promise<Start> {
+export async function prepare(lab: Lab, operator: Operator, { backend, probes }: Wanted): Promise<Start> {
   await initWith(operator, valuesFor(backend))
   // The nodes have no firewall.
   if (backend === 'wireguard-native') accept(operator, 'wireguard-untested', 'outside -> open:nodes:8473/udp')
-  if (oldIptables) await addOldHosts(lab, operator, oldIptables)
   const doors = probes.use(await closeDoors(lab))
   await Promise.all([addProbedPods(lab), addMatrix(lab), addNamesakes(lab), addEntrances(lab)])
   await acceptDoor(operator)

@@ -5,14 +5,6 @@ import { z } from 'zod'
 import { backendNames } from '../../src/cluster/flannel/network.ts'
 import { buildSchema, buildsSchema, versionOf } from '../../test/slow/builds.ts'
 
-/** Of a host with iptables 1.8.7: the legacy backend, or K3s' own iptables. */
-export const preparations = ['legacy', 'bundled'] as const
-export type Preparation = (typeof preparations)[number]
-
-/** What serves Services at the end of the move. */
-export const serviceChoices = ['kube-proxy', 'cilium'] as const
-export type Services = (typeof serviceChoices)[number]
-
 /** Both end with a pool of addresses. `usual` begins with MetalLB, and has its own cluster and judges: see usual/. */
 export const destinationNames = ['usual', 'from-servicelb'] as const
 export type DestinationName = (typeof destinationNames)[number]
@@ -50,12 +42,6 @@ const figuresSchema = z
     cellsUnlisted: z.int(),
     frames: z.int(),
     framesWithPayload: z.int(),
-    /** How often `migrate` ended before the move had finished. */
-    stops: z.int(),
-    /** There are as many Jobs. */
-    rollouts: z.int(),
-    requests: z.int(),
-    requestsLost: z.int(),
     /** Pods that began on flannel, and ran through the upgrade. */
     movedPods: z.int(),
     /** From the power cut until all pods were ready again. */
@@ -99,14 +85,8 @@ const resultSchema = z.object({
   cluster: z.object({ backend: z.enum(backendNames), isDualStack: z.boolean(), servers: z.int(), agents: z.int() }),
   /** On flannel, in all namespaces. Only a whole gate has it, and only from 0.25.1 on. */
   workload: z.object({ pods: z.int(), policies: z.int(), newPodEveryMs: z.int() }).exactOptional(),
-  /** One for each node that had iptables 1.8.7. */
-  oldIptables: z.array(z.enum(preparations)).exactOptional(),
-  /** Of a run with events, which has no stages and no rollback. */
-  seed: z.int().exactOptional(),
   /** Of a run that begins its probe when the move has finished, and has no rollback. */
-  dayAfter: z
-    .object({ services: z.enum(serviceChoices), nextCilium: buildSchema, hasFlux: z.boolean().exactOptional() })
-    .exactOptional(),
+  dayAfter: z.object({ nextCilium: buildSchema, hasFlux: z.boolean().exactOptional() }).exactOptional(),
   /** Of a run that ends with a pool. `leftOut`: what other runs do and this one does not. */
   destination: z.object({ name: z.enum(destinationNames), leftOut: z.array(z.string()) }).exactOptional(),
   /** All stages after the move together, if each came to its end. `ended`: as in a part. */
@@ -141,15 +121,13 @@ export const resultsFolder = join(import.meta.dirname, 'results')
 
 /** One file for each kind of cluster: a later run takes the place of an earlier one. */
 export function fileNameOf(result: Result): string {
-  const { builds, cluster, oldIptables, seed, dayAfter, destination } = result
+  const { builds, cluster, dayAfter, destination } = result
   const series = versionOf(builds.k3s).split('.', 2).join('.')
   const cilium = versionOf(builds.cilium)
   const families = cluster.isDualStack ? 'dual-stack' : 'ipv4'
-  const events = seed === undefined ? '' : `_seed-${seed}`
-  const hosts = oldIptables ? `_old-iptables-${oldIptables.join('-')}` : ''
-  const later = dayAfter ? `_day-after-${dayAfter.services}` : ''
+  const later = dayAfter ? '_day-after' : ''
   const end = destination ? `_${destination.name}` : ''
-  return `k3s-${series}_cilium-${cilium}_${cluster.backend}_${families}_${cluster.servers}${hosts}${events}${later}${end}.json`
+  return `k3s-${series}_cilium-${cilium}_${cluster.backend}_${families}_${cluster.servers}${later}${end}.json`
 }
 
 export const readResults = (): Result[] =>

@@ -15,8 +15,8 @@ const networkOf = ({ cluster: { backend, isDualStack } }: Result): string[] => [
   ...(isDualStack ? ['dual-stack'] : []),
 ]
 
-/** The others have no rollback, and prove no stage: a move with events, or the day after one. */
-export const isWhole = ({ seed, dayAfter }: Result): boolean => seed === undefined && dayAfter === undefined
+/** The day after a move has no rollback, and proves no stage. */
+export const isWhole = ({ dayAfter }: Result): boolean => dayAfter === undefined
 
 /** Its judges are applications, and not the probe. */
 export const isUsual = ({ destination }: Result): boolean => destination?.name === 'usual'
@@ -27,8 +27,6 @@ export const ofMinor = (version: string, results: readonly Result[]): Result[] =
 
 export const newestRelease = (results: readonly Result[]): string =>
   semver.rsort(results.map(({ release }) => release))[0] ?? '0.0.0'
-
-export const hasEvents = ({ seed }: Result): boolean => seed !== undefined
 
 /** A stage is tested if each part that ran it has passed, and the rollback. */
 function testedStages({ parts }: Result): string[] {
@@ -82,10 +80,9 @@ const destinationWords = {
   'from-servicelb': 'from ServiceLB to a pool',
 }
 
-export function clusterOf({ cluster: { backend, isDualStack, servers }, oldIptables, destination }: Result): string {
+export function clusterOf({ cluster: { backend, isDualStack, servers }, destination }: Result): string {
   const end = destination ? [destinationWords[destination.name]] : []
-  const iptables = oldIptables ? [`iptables 1.8.7 (${oldIptables.join(', ')})`] : []
-  return [counted(servers, 'server'), backend, ...(isDualStack ? ['dual-stack'] : []), ...iptables, ...end].join(', ')
+  return [counted(servers, 'server'), backend, ...(isDualStack ? ['dual-stack'] : []), ...end].join(', ')
 }
 
 /** A table for each pair of builds, which follow the `lead`. */
@@ -184,28 +181,12 @@ function figuresOf(results: readonly Result[]): string {
   ].join('\n')
 }
 
-function eventsTable(results: readonly Result[]): string {
-  const head = ['seed', 'cluster', 'longest gap, s', 'open connections ended', 'rollouts', 'requests lost']
-  const rows = results.map((one) => {
-    const { longestGapMs, ended, openConnections, rollouts, requests, requestsLost } = one.parts.at(-1)?.figures ?? {}
-    return [
-      `${one.seed}${one.passed ? '' : ': **failed**'}`,
-      clusterOf(one),
-      seconds(longestGapMs, 2),
-      outOf(ended?.length, openConnections),
-      `${rollouts ?? ''}`,
-      requests === 0 ? 'not counted' : outOf(requestsLost, requests),
-    ]
-  })
-  return table(head, rows)
-}
-
 /** A row for each run, over all its parts. */
 function dayAfterTable(results: readonly Result[]): string {
   const rows = results.flatMap((result) => {
     const { dayAfter, parts } = result
     const { movedPods, backAfterMs }: PartFigures = Object.assign({}, ...parts.map(({ figures }) => figures))
-    const title = `${dayAfter?.services === 'kube-proxy' ? 'beside' : 'without'} kube-proxy, to ${dayAfter && buildName(dayAfter.nextCilium)}, by ${dayAfter?.hasFlux ? 'Flux' : 'helm'}`
+    const title = `to ${dayAfter && buildName(dayAfter.nextCilium)}, by ${dayAfter?.hasFlux ? 'Flux' : 'helm'}`
     return combinedParts(shownParts(result).map((part) => ({ ...part, title }))).map((all) => [
       // The longest part's time says nothing of the whole.
       ...probeCells(all).toSpliced(1, 1),
@@ -255,10 +236,10 @@ function usualTable(results: readonly Result[]): string {
   return table([...head, 'open connection ended', 'forbidden attempts that got through'], rows)
 }
 
-/** One text for each kind of run: the whole ones, those from ServiceLB, the usual cluster, those with events, and the day after. */
+/** One text for each kind of run: the whole ones, those from ServiceLB, the usual cluster, and the day after. */
 export function figureTables(results: readonly Result[]): string[] {
   const probed = results.filter((one) => isWhole(one) && !isUsual(one))
-  const daysAfter = results.filter(({ dayAfter }) => dayAfter !== undefined)
+  const daysAfter = results.filter((one) => !isWhole(one))
   return [
     probed.length > 0 ? figuresOf(probed) : '',
     byReleases(
@@ -267,7 +248,6 @@ export function figureTables(results: readonly Result[]): string[] {
       destinationTable,
     ).join('\n'),
     byReleases('On', results.filter(isUsual), usualTable).join('\n'),
-    byReleases('On', results.filter(hasEvents), eventsTable).join('\n'),
     byReleases('On', daysAfter, dayAfterTable).join('\n'),
   ]
 }

@@ -3,26 +3,23 @@ import type { Part, Result } from '../../bench/gate/result.ts'
 import { counted } from '../../src/report/table.ts'
 import { isOfMinor } from '../../test/slow/record.ts'
 import { combinedParts } from './combined-parts.ts'
-import { clusterOf, hasEvents, hasPassed, isUsual, isWhole, measuredWith, outOf, seconds } from './gate.ts'
+import { clusterOf, hasPassed, isUsual, isWhole, measuredWith, outOf, seconds } from './gate.ts'
 import { table } from './markdown.ts'
 
 interface Subject {
   title: string
-  isOf(result: Result): boolean
   has(part: Part): boolean
 }
 
 const isMove = ({ stages }: Part): boolean => stages.includes('move')
 
 const subjects: readonly Subject[] = [
-  { title: 'the move', isOf: isWhole, has: isMove },
-  { title: 'the move, while nodes join, K3s restarts and pods roll out', isOf: hasEvents, has: () => true },
+  { title: 'the move', has: isMove },
   {
     title: '[later changes to Cilium](docs/values.md#stages), such as replacing kube-proxy',
-    isOf: isWhole,
     has: (part) => part.stages.length > 0 && !isMove(part),
   },
-  { title: 'the rollback to flannel after these changes', isOf: isWhole, has: ({ id }) => id === 'rollback' },
+  { title: 'the rollback to flannel after these changes', has: ({ id }) => id === 'rollback' },
 ]
 
 function figureCells(parts: readonly Part[]): string[] {
@@ -33,9 +30,8 @@ function figureCells(parts: readonly Part[]): string[] {
   return [seconds(longestGapMs, 2), seconds(controlGapMs, 2), outOf(ended?.length, openConnections)]
 }
 
-function rowsOf({ title, isOf, has }: Subject, results: readonly Result[]): string[][] {
+function rowsOf({ title, has }: Subject, results: readonly Result[]): string[][] {
   const runs = results
-    .filter(isOf)
     .map((result) => ({ result, parts: result.parts.filter(has) }))
     .filter(({ parts }) => parts.length > 0)
   const passed = runs.filter(({ parts }) => parts.every(hasPassed))
@@ -65,7 +61,7 @@ function ofProbe(runs: readonly Result[]): string {
     'open connections ended',
   ]
   return [
-    `[The gate](docs/reference/gate.md), the test of each release, moves a cluster while it tries connections five times a second. The table covers the last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all. The gaps leave out [a LoadBalancer address that moves to or from a pool](docs/reference/gate.md#to-a-pool).\n`,
+    `[The gate](docs/reference/gate.md) moves a cluster while it tries connections five times a second. The table covers the last run on each kind of cluster, [${counted(runs.length, 'run')}](bench/gate/results) in all. The gaps leave out [a LoadBalancer address that moves to or from a pool](docs/reference/gate.md#to-a-pool).\n`,
     table(
       head,
       subjects.flatMap((subject) => rowsOf(subject, runs)),
@@ -74,8 +70,8 @@ function ofProbe(runs: readonly Result[]): string {
 }
 
 function ofShop(runs: readonly Result[]): string {
-  const rows = subjects.flatMap(({ title, isOf, has }) => {
-    const parts = runs.filter(isOf).flatMap((run) => run.parts.filter(has))
+  const rows = subjects.flatMap(({ title, has }) => {
+    const parts = runs.flatMap((run) => run.parts.filter(has))
     const seen = parts.flatMap(({ figures }) => figures.shop ?? [])
     if (parts.length === 0) return []
     const longest = (['httpMs', 'sqlMs', 'volumeMs'] as const).map((key) =>
@@ -93,7 +89,7 @@ function ofShop(runs: readonly Result[]): string {
 
 /** @param version the present release of `migrate` */
 export function headline(results: readonly Result[], version: string): string {
-  const probed = results.filter((one) => (isWhole(one) && !isUsual(one)) || hasEvents(one))
+  const probed = results.filter((one) => isWhole(one) && !isUsual(one))
   const usual = results.filter(isUsual)
   if (probed.length + usual.length === 0) return '[The gate](docs/reference/gate.md) has measured no move.\n'
   const isOld = results.every((one) => !isOfMinor(version, one))

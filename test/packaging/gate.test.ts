@@ -53,14 +53,14 @@ test('the day after proves no stage, and has a table of its own', () => {
   const parts = [
     { ...result().parts[0], title: 'the upgrade', stages: [], figures: { longestGapMs: 40, movedPods: 15 } },
   ]
-  const day = { ...result(), dayAfter: { services: 'cilium', nextCilium: released('v1.20.0') }, parts }
+  const day = { ...result(), dayAfter: { nextCilium: released('v1.20.0') }, parts }
   expect(proofsOf([day])).toEqual([])
   expect([triedTable, headline].map((text) => text([day, result()]))).toEqual([
     triedTable([result()]),
     headline([result()]),
   ])
   expect(figureTables([day])).toMatch(/^On .*1\.19\.4/)
-  expect(figureTables([day])).toContain('| without kube-proxy, to 1.20.0 as released, by helm | 0.04 |  |  |  | 15 |')
+  expect(figureTables([day])).toContain('| to 1.20.0 as released, by helm | 0.04 |  |  |  | 15 |')
   expect(figureTables([{ ...day, parts: [...parts, { ...parts[0], problems: ['a gap'] }] }])).toContain('**failed**')
 })
 
@@ -137,18 +137,11 @@ test('the manual shows a failure', () => {
 })
 
 test("the README's figures name their runs, and each failure has a row with its own figures", () => {
-  const withEvents = (seed: number, longestGapMs: number, problems: string[]) => ({
-    ...result(),
-    seed,
-    parts: [{ id: 'living', title: 'living', stages: [], tookMs: 1, problems, figures: { longestGapMs } }],
-  })
-  const runs = [result(), result('rollback'), withEvents(1, 90, []), withEvents(2, 60_000, ['a gap'])]
-  const text = headline(runs)
-  expect(text).toContain('[4 runs]')
+  const text = headline([result(), result('rollback')])
+  expect(text).toContain('[2 runs]')
   expect(text).toContain('| the move | 2 passed | 0.31 |')
-  expect(text).toMatch(/^\| the move, while.* 1 passed \| 0.09 .*\n.*failed.* \| 60.00 \|/m)
-  expect(text).toMatch(/^\| the rollback.* 1 passed .*\n\| the same, on 1 server, vxlan \| .*failed/m)
-  expect(headline([result('commit')])).toMatch(/^\| the move, on 1 server, vxlan \| .*failed/m)
+  expect(text).toMatch(/^\| the rollback.* 1 passed .*\n\| the same, on 1 server, vxlan \| .*failed.* \| 0.20 \|/m)
+  expect(headline([result('commit')])).toMatch(/^\| the move, on 1 server, vxlan \| .*failed.* \| 0.31 \|/m)
 })
 
 test('several runs share one table, with the longest gap and its control path, the sums, and every failure', () => {

@@ -5,19 +5,15 @@ import type { Lab } from '../../../src/lab/lab.ts'
 import { onNode } from '../../../test/lab/support/lab-access.ts'
 import type { Pod } from '../../in-place/api.ts'
 import { inAgent } from '../clients.ts'
-import type { Services } from '../result.ts'
 
-export async function agentProblems(lab: Lab, version: string, services: Services): Promise<string[]> {
-  const wanted = [
-    new RegExp(`^Cilium: +Ok +${version.replaceAll('.', '\\.')} `, 'm'),
-    new RegExp(`^KubeProxyReplacement: +${services === 'cilium' ? 'True' : 'False'}`, 'm'),
-  ]
+export async function agentProblems(lab: Lab, version: string): Promise<string[]> {
+  const wanted = [new RegExp(`^Cilium: +Ok +${version.replaceAll('.', '\\.')} `, 'm'), /^KubeProxyReplacement: +False/m]
   const found = lab.nodes.map(async ({ name }) => {
     const status = await onNode(lab, name, inAgent('cilium-dbg status'))
     const hasKubeProxy = (await onNode(lab, name, 'iptables-save -t nat')).includes('KUBE-SERVICES')
     return [
       ...wanted.filter((line) => !line.test(status)).map(({ source }) => `the agent on ${name} lacks ${source}`),
-      ...(hasKubeProxy === (services === 'kube-proxy') ? [] : [`${name} ${hasKubeProxy ? 'has' : 'lacks'} kube-proxy`]),
+      ...(hasKubeProxy ? [] : [`${name} lacks kube-proxy`]),
     ]
   })
   return (await Promise.all(found)).flat()

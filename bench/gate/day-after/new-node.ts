@@ -1,14 +1,18 @@
 /** The lab's last node, which has never run K3s, joins the finished cluster. Its interface has another name. */
 import { applyWorkload, startCluster, waitForKubeRouter } from '../../../src/lab/cluster.ts'
+import { waitUntil } from '../../../src/lab/host.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
 import { deployment, tcp } from '../../../src/lab/scenarios/manifests.ts'
 import type { Scenario } from '../../../src/lab/scenarios/scenario.ts'
 import { kubectl } from '../../../test/lab/support/default-k3s/ways.ts'
 import { onNode } from '../../../test/lab/support/lab-access.ts'
+import { ask } from '../../in-place/api.ts'
 import { applyAndWait, latecomer, ports, sidesOf, space, web } from '../../in-place/workload.ts'
-import { apiHas, joinerOf, withoutJoiner } from '../strikes.ts'
 
 const newName = 'ens18'
+
+const joinerOf = ({ nodes }: Lab): string => nodes.at(-1)?.name ?? ''
+export const withoutJoiner = (lab: Lab): Lab => ({ ...lab, nodes: lab.nodes.slice(0, -1) })
 
 /** The lab makes an `eth0` at each boot. This does what udev does on a real host. */
 const renaming = `[Unit]
@@ -51,7 +55,8 @@ export async function joinCluster(whole: Lab): Promise<void> {
     systemctl enable --now uplink-name
     systemctl enable --now --no-block k3s-agent`,
   )
-  await apiHas(whole, `/api/v1/nodes/${joiner}`)
+  const path = `/api/v1/nodes/${joiner}`
+  await waitUntil({ waitingFor: () => path, timeoutMs: 180_000, everyMs: 500 }, () => ask(whole, 'GET', path))
   await kubectl(whole, `wait --for=condition=Ready node/${joiner} --timeout=300s`)
 }
 

@@ -8,20 +8,16 @@ import type { Operator } from '../../../test/lab/support/default-k3s/operator.ts
 import { kubectl } from '../../../test/lab/support/default-k3s/ways.ts'
 import { addressesOfServers, onNode, serverOf } from '../../../test/lab/support/lab-access.ts'
 import { mustHelm } from '../clients.ts'
-import type { Services } from '../result.ts'
 
 export const ownFile = 'cilium-release.yaml'
 const exported = ({ home }: Operator) => join(home, 'exported')
 
 /**
  * The values of a published guide: the API's address, its port, and one operator. Applied as they are, they cut the
- * nodes off from each other. With the chart's empty address and no kube-proxy, no pod gets ready after a boot.
+ * nodes off from each other.
  */
-export function helmRelease(lab: Lab, version: string, services: Services): string {
-  const api =
-    services === 'kube-proxy'
-      ? { k8sServiceHost: addressesOfServers(lab)[0], k8sServicePort: 6443 }
-      : { kubeProxyReplacement: true, k8sServiceHost: '', k8sServicePort: '' }
+export function helmRelease(lab: Lab, version: string): string {
+  const api = { k8sServiceHost: addressesOfServers(lab)[0], k8sServicePort: 6443 }
   const chart = { chart: 'cilium', version, sourceRef: { kind: 'HelmRepository', name: 'cilium' } }
   // The lab has no image of Envoy.
   const values = { ...api, operator: { replicas: 1 }, envoy: { enabled: false } }

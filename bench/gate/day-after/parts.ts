@@ -16,20 +16,17 @@ import { observe } from '../../in-place/observe.ts'
 import { addWorkload, applyAndWait, fewestPods, isNewcomer, space } from '../../in-place/workload.ts'
 import { probed } from '../judges.ts'
 import type { Judged, PlannedPart } from '../report.ts'
-import type { Services } from '../result.ts'
-import { withoutJoiner } from '../strikes.ts'
 import { agentProblems, endpointsRestored } from './agents.ts'
 import { objectsChanged, objectsSchema, podsChanged } from './changes.ts'
 import { exportChecks } from './exports.ts'
 import { installFlux, withFlux } from './flux.ts'
-import { addLatecomer, joinCluster, uplinkProblems, withJoiner } from './new-node.ts'
+import { addLatecomer, joinCluster, uplinkProblems, withJoiner, withoutJoiner } from './new-node.ts'
 import { helmRelease, ownFile, type PackedChart, takeFromK3s, withHelm } from './owner.ts'
 
-export interface Day {
+interface Day {
   /** With the node that joins. */
   whole: Lab
   operator: Operator
-  services: Services
   chart: PackedChart
   next: PackedChart
   /** The file that installs Flux. Without it, helm takes the release. */
@@ -38,23 +35,18 @@ export interface Day {
 
 /** How long the probe watches a cluster to which nothing is done. */
 const watchMs = 10_000
-/** What docs/reference/stages.md says of each restart of the agents. */
-const restartEnds: Record<Services, string> = {
-  'kube-proxy': '',
-  cilium: "open connections from outside the cluster to host ports and ServiceLB's addresses",
-}
 
 /** Those that run, but for the ones that the probe replaces. */
-export async function lastingPods(lab: Lab): Promise<Pod[]> {
+async function lastingPods(lab: Lab): Promise<Pod[]> {
   const pods = (await listPods(lab))?.items
   if (pods === undefined) throw new Error('no server answers')
   return pods.filter((pod) => pod.isRunning && !pod.isEnding && !isNewcomer(pod.app))
 }
 
 /** @returns the pods on flannel */
-export async function prepareDay({ whole, operator, services }: Day): Promise<Pod[]> {
+export async function prepareDay({ whole, operator }: Day): Promise<Pod[]> {
   const lab = withoutJoiner(whole)
-  writeFileSync(join(operator.home, ownFile), helmRelease(lab, operator.ciliumVersion, services))
+  writeFileSync(join(operator.home, ownFile), helmRelease(lab, operator.ciliumVersion))
   await Promise.all([operator.init({ podCidr: 'keep', valuesFile: ownFile }), addWorkload(lab, fewestPods)])
   return (await lastingPods(lab)).filter((pod) => !pod.isOnHostNetwork)
 }
@@ -87,7 +79,7 @@ async function handOver(lab: Lab, { operator, chart, next, flux }: Day): Promise
   }
 }
 
-function upgrade(lab: Lab, { operator, next, services, flux }: Day, moved: readonly Pod[]): Promise<Judged> {
+function upgrade(lab: Lab, { operator, next, flux }: Day, moved: readonly Pod[]): Promise<Judged> {
   let restoredMs = Number.POSITIVE_INFINITY
   const work = async () => {
     await (flux ? withFlux : withHelm)(lab, operator, next)
@@ -98,7 +90,7 @@ function upgrade(lab: Lab, { operator, next, services, flux }: Day, moved: reado
     await pause(watchMs)
   }
   const judge = (figures: Figures) =>
-    unannounced(figures, restartEnds[services], ({ runningAt }) => Date.parse(runningAt ?? '') < restoredMs)
+    unannounced(figures, '', ({ runningAt }) => Date.parse(runningAt ?? '') < restoredMs)
   return probed(lab, work, judge)
 }
 
@@ -131,9 +123,9 @@ async function hostPortPassesOn(lab: Lab): Promise<Judged> {
 
 /** @param moved the pods that ran on flannel */
 export function dayParts(day: Day, moved: readonly Pod[]): PlannedPart[] {
-  const { whole, operator, services, next } = day
+  const { whole, operator, next } = day
   const [lab, grown] = [withoutJoiner(whole), withJoiner(whole)]
-  const agentsRun = (version: string, on: Lab) => async () => ({ problems: await agentProblems(on, version, services) })
+  const agentsRun = (version: string, on: Lab) => async () => ({ problems: await agentProblems(on, version) })
   const stillMoved = async () => ({
     problems: podsChanged(moved, await lastingPods(lab)),
     figures: { movedPods: moved.length },
