@@ -93,6 +93,22 @@ describe.each(['node-ssh', 'openssh'])('%s', (client) => {
     })
   })
 
+  test('a stream that is given up does not deliver what still waits to be sent', async () => {
+    const { node } = await oneNode()
+    const far = net.createServer({ pauseOnConnect: true })
+    onTestFinished(() => void far.close())
+    await once(far.listen(0, '127.0.0.1'), 'listening')
+    const [[socket], stream] = await Promise.all([
+      once(far, 'connection'),
+      node.connect('127.0.0.1', far.address().port),
+    ])
+    const sent = Buffer.alloc(32 * 1024 ** 2)
+    stream.on('error', () => {}).write(sent)
+    stream.destroy()
+    await once(socket.resume(), 'close')
+    expect(socket.bytesRead).toBeLessThan(sent.length)
+  })
+
   test('a stream leads to an address as the node sees it, with all that was sent before its end', async () => {
     const { node, server } = await oneNode()
     const far = net.createServer((socket) => socket.once('data', (asked) => socket.end(String(asked).repeat(500_000))))
