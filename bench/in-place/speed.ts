@@ -127,9 +127,12 @@ await operator.ends(exitCodes.stopped, ['run', planFile, '--until', 'trial', '--
 if (profile('on an idle cluster', idleMs) > 60_000) process.exitCode = 1
 await operator.must('rollback', '--yes')
 
+/** The goal of docs/measurements.md. */
+const mostTimesTheScript = 1.15
+
 await sideBySide(
   'a move in place',
   { name: 'migrate', prepare: plan, run: () => observedMs('migrate', move) },
-  [{ name: 'script', prepare: backToFlannel, run: () => observedMs('the script', script), most: 1.3 }],
+  [{ name: 'script', prepare: backToFlannel, run: () => observedMs('the script', script), most: mostTimesTheScript }],
   { times: 1 },
 )
