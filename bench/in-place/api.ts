@@ -111,7 +111,7 @@ export async function followPods(lab: Lab, seen: (pods: Pod[]) => void, signal: 
 }
 
 /** The last line of a server that stops may be cut. */
-export function wholeJson(line: string): unknown {
+function wholeJson(line: string): unknown {
   try {
     return JSON.parse(line)
   } catch {

@@ -1,9 +1,7 @@
-import { readdirSync, readFileSync, statSync } from 'node:fs'
-import { basename } from 'node:path'
+import { readdirSync, readFileSync } from 'node:fs'
 import ipaddr from 'ipaddr.js'
-import { z } from 'zod'
 import { leaderOf } from '../../src/lab/node.ts'
-import { type Pod, wholeJson } from './api.ts'
+import type { Pod } from './api.ts'
 
 /** Processes end, and nodes lose their power, while they are read. */
 function orNothing<Value>(read: () => Value): Value | undefined {
@@ -29,42 +27,6 @@ export function namespaceOfPod(lab: string, { node, uid }: Pod): string | undefi
     ?.filter((name) => /^\d+$/.test(name))
     .findLast((pid) => read(pid, 'comm') === 'pause\n' && read(pid, 'cgroup').replaceAll('_', '-').includes(uid))
   return pause && `${proc}/${pause}/ns/net`
-}
-
-const resultSchema = z.object({
-  cniArgs: z.array(z.tuple([z.string(), z.string()])),
-  result: z.object({
-    interfaces: z.array(z.object({ sandbox: z.string().optional() })),
-    ips: z.tuple([z.object({ address: z.string() })], z.unknown()),
-  }),
-})
-
-export interface Sandbox {
-  name: string
-  address: string
-  /** Of its network namespace. */
-  file: string
-  /** When it got its network. */
-  bornMs: number
-}
-
-/** The sandboxes whose network containerd has set up. That is before their containers start, and before the API has their addresses. */
-export function sandboxesOf(lab: string, node: string): Sandbox[] {
-  const root = `/proc/${leaderOf(lab, node)?.pid}/root`
-  const folder = `${root}/var/lib/cni/results`
-  return (orNothing(() => readdirSync(folder)) ?? []).flatMap((entry) => {
-    const path = `${folder}/${entry}`
-    const read = orNothing(() => ({ text: readFileSync(path, 'utf8'), bornMs: statSync(path).mtimeMs }))
-    const cached = entry.endsWith('-eth0') && resultSchema.safeParse(wholeJson(read?.text ?? '')).data
-    if (!read || !cached) return []
-    const netns = cached.result.interfaces.find(({ sandbox }) => sandbox)?.sandbox ?? ''
-    return {
-      name: new Map(cached.cniArgs).get('K8S_POD_NAME') ?? '',
-      address: cached.result.ips[0].address.replace(/\/.*/, ''),
-      file: `${root}/run/netns/${basename(netns)}`,
-      bornMs: read.bornMs,
-    }
-  })
 }
 
 /** The node's own addresses, among them those that flannel and Cilium take from the pods' range. */

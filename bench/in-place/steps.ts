@@ -31,31 +31,10 @@ export function lastWorkMs(operator: Operator, ids: RegExp): number | null {
   return last === undefined ? null : Date.parse(last.time)
 }
 
-/** Whether the current run has passed this checkpoint. */
-export function hasPassed(operator: Operator, stepId: string): boolean {
-  const entries = entriesOf(operator)
-  const isAtWork =
-    entries.findLastIndex(({ kind }) => kind === 'checkpoint') > entries.findLastIndex(({ kind }) => kind === 'resumed')
-  return isAtWork && entries.some((entry) => entry.kind === 'checkpoint' && entry.stepId === stepId)
-}
-
 /** The step that a rollback was undoing at that time. */
 export function undoneAt(operator: Operator, atMs: number): string | undefined {
   const last = entriesOf(operator).findLast(({ kind, time }) => kind.startsWith('undo') && Date.parse(time) <= atMs)
   return last?.kind === 'undo-intent' ? last.stepId : undefined
-}
-
-/** When a rollback that began at `sinceMs` first and last worked on the undo of this step. null: it has not. */
-export function undoSpan(
-  operator: Operator,
-  stepId: string,
-  sinceMs: number,
-): [fromMs: number, untilMs: number] | null {
-  const times = entriesOf(operator)
-    .filter((entry) => entry.kind.startsWith('undo') && entry.stepId === stepId)
-    .map(({ time }) => Date.parse(time))
-    .filter((ms) => ms >= sinceMs)
-  return times.length === 0 ? null : [Math.min(...times), Math.max(...times)]
 }
 
 /** From the run's last resume before this checkpoint until that checkpoint. null: it has not passed it. */

@@ -48,7 +48,7 @@ export const slowTests: readonly SlowTest[] = [
   gate('usual', '--destination usual', 'An add-on, an external database, or the hand-over to Argo CD or Flux breaks.'),
   gate(
     'day-after',
-    '--day-after kube-proxy',
+    '--day-after',
     'After the move, an upgrade of Cilium, a new node or a power cut breaks.',
   ),
   gate(
@@ -78,7 +78,7 @@ export const slowTests: readonly SlowTest[] = [
   real('restore', "The manual's steps do not restore the etcd snapshot of a run."),
   real('sick', "A rollback needs Cilium's agents, or a node whose K3s can't start."),
   real('wary-servers', 'A probe makes sshd or MariaDB refuse its clients.'),
-  real('watch', 'The pods of `watch` give Prometheus no metrics.'),
+  real('watch', 'The pods of `watch` give Prometheus no metrics, or its alert does not fire.'),
   drill('guard-machine', "A guard's timer does not bring its node back, or does not outlast a reboot."),
   drill('installed', "A secret reaches a program's arguments, or a file, in a run of the installed package."),
   drill('orders', 'A fleet moves clusters in the wrong order, or goes on after failures.', 'fleet'),

@@ -1,6 +1,6 @@
 import { expect } from 'vitest'
 import type { Figures } from '../../../bench/in-place/figures.ts'
-import { breaches, noticed } from '../../../bench/in-place/judge.ts'
+import { breaches } from '../../../bench/in-place/judge.ts'
 import { observe } from '../../../bench/in-place/observe.ts'
 import { show } from '../../../bench/in-place/show.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
@@ -16,6 +16,3 @@ export async function observed(
   expect.soft(judge(figures)).toEqual([])
   return figures
 }
-
-export const expectUnnoticed = (lab: Lab, what: string, work: () => Promise<unknown>) =>
-  observed(lab, what, work, noticed)
