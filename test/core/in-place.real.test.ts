@@ -35,6 +35,7 @@ import { victim, watched, withoutVictim } from './in-place/watched.ts'
 import { previousRelease } from './stories.ts'
 import { type Scene, tell } from './tell.ts'
 
+const refusedStranger = /Stopped, as the policies say:.*stranger\s+->\s+in-place\/far:7700\/tcp\s+\([1-9]/s
 const polling = { interval: 2_000, timeout: 300_000 }
 const kubectl = (lab: Lab, words: string) => onNode(lab, 's1', `k3s kubectl ${words}`)
 const until = (operator: Operator, command: 'run' | 'resume', step: string) =>
@@ -135,7 +136,7 @@ tell('in-place', {
   parts: {
     diagnose: ({ lab, operator }) =>
       watched(lab, async () =>
-        expect.soft(await operator.must('diagnose', '--duration', '10s')).toMatch(/ [1-9]\d* packets refused/),
+        expect.soft(await operator.must('diagnose', '--duration', '10s')).toMatch(refusedStranger),
       ),
     async blockers(scene) {
       await watched(scene.lab, () => clearBlockers(scene))

@@ -32,7 +32,12 @@ export const stories = {
     limitMinutes: 60,
     parts: [
       part('cluster', undefined, 'flannel', 'K3s starts, with the pods of the probe and policies for address ranges.'),
-      part('diagnose', 'flannel', 'flannel', '`diagnose` counts what kube-router refuses.'),
+      part(
+        'diagnose',
+        'flannel',
+        'flannel',
+        '`diagnose` names a client that a policy stops, and counts its connections.',
+      ),
       part(
         'blockers',
         'flannel',

@@ -46,11 +46,7 @@ const gate = (name: string, options: string, risk: string): SlowTest => ({
 export const slowTests: readonly SlowTest[] = [
   ...core,
   gate('usual', '--destination usual', 'An add-on, an external database, or the hand-over to Argo CD or Flux breaks.'),
-  gate(
-    'day-after',
-    '--day-after',
-    'After the move, an upgrade of Cilium, a new node or a power cut breaks.',
-  ),
+  gate('day-after', '--day-after', 'After the move, an upgrade of Cilium, a new node or a power cut breaks.'),
   gate(
     'from-servicelb',
     '--destination from-servicelb --servers 3',

@@ -118,6 +118,8 @@ export const refusesBigTcpInTunnel = traced('<1.19.0', { until: ['f8762a6bd9f'] 
 
 /** pkg/mtu/endpoint_updater.go */
 export const changesMtuOfRunningPods = traced('>=1.17.0', { from: ['0c4d6d60e53'] })
+/** The ipcache alone says which node has an address, so a policy's narrower range hides the tunnel of a node's pod range. */
+export const findsTunnelByLongestRange = traced('>=1.18.0', { from: ['9c92134e6fd'] })
 /** Earlier bandwidth managers limit only what leaves the node. */
 export const limitsIngressBandwidth = traced('>=1.18.0', { from: ['2e5686f9f7a'] })
 /** The agent has the flag enable-extended-ip-protocols. */

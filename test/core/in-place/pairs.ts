@@ -23,9 +23,9 @@ const nodePort = 30_880
 
 /**
  * By node. Each selects the pod of its name.
- * @param starts of the pod ranges of s1 and s3
+ * @param first the start of s1's pod range
  */
-const policiesOf = (lab: Lab, [first, tunnel]: readonly string[]) => ({
+const policiesOf = (lab: Lab, first: string) => ({
   s1: [
     out('to-all', [block('0.0.0.0/0')]),
     out('to-all-but-pods', [block('0.0.0.0/0', pods)]),
@@ -34,7 +34,6 @@ const policiesOf = (lab: Lab, [first, tunnel]: readonly string[]) => ({
     out('to-api', [block(`${lab.nodes[0].address}/32`)], [tcpPort(6443)]),
     into('from-pods', block(pods)),
     into('from-lan', block(lan)),
-    into('from-tunnel', block(`${tunnel}/32`)),
   ],
   s3: [
     out('to-public', [block('0.0.0.0/0', '10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16')]),
@@ -42,6 +41,8 @@ const policiesOf = (lab: Lab, [first, tunnel]: readonly string[]) => ({
     into('from-all', block('0.0.0.0/0')),
     into('from-all-but-pods', block('0.0.0.0/0', pods)),
     into('from-first-node', block(`${first}/24`)),
+    // The plan says that this makes s1's open connections to other nodes hang. The probe has only those of s3.
+    into('from-tunnel', block(`${first}/32`)),
   ],
 })
 
@@ -50,7 +51,7 @@ export const rangeStart = async (lab: Lab, node: string) =>
   (await onNode(lab, 's1', `k3s kubectl get node ${node} -o 'jsonpath={.spec.podCIDR}'`)).replace(/\/.*/s, '')
 
 export async function rangeObjects(lab: Lab) {
-  const all = Object.entries(policiesOf(lab, [await rangeStart(lab, 's1'), await rangeStart(lab, 's3')]))
+  const all = Object.entries(policiesOf(lab, await rangeStart(lab, 's1')))
   const door = service({ namespace: space, name: 'from-lan' }, [{ port: 80, targetPort: 8080, nodePort }])
   return [
     namespace(space),

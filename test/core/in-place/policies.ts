@@ -68,8 +68,8 @@ export async function addPolicies(lab: Lab): Promise<void> {
 export async function notePairsOnFlannel(lab: Lab): Promise<void> {
   const pairs = await reach(lab)
   // A cluster in which nothing works, or everything, would compare as equal too.
-  expect(working(pairs)).toContain('s3 -> from-tunnel')
-  expect(working(pairs)).not.toContain('free-s3 -> from-tunnel')
+  expect(working(pairs)).toContain('s1 -> from-tunnel')
+  expect(working(pairs)).not.toContain('free-s1 -> from-tunnel')
   keep(lab, 'pairs', pairs)
 }
 
@@ -98,16 +98,17 @@ export async function clearBlockers({ lab, operator }: Scene): Promise<void> {
   const closing = ['from-tunnel', 'to-all-but-pods']
   // A range with the nodes also opens the NodePorts and host ports there.
   const opening = ['to-all-but-pods', 'to-lan', 'to-pods', 'to-ten'].map((one) => `policy-opens:${space}/${one}`)
+  const blockers = await blockersOf(operator)
   // A flow that the nodes still remember can block beside its policy.
-  const ofPolicies = (await blockersOf(operator)).filter((one) => one.startsWith('policy-'))
-  expect
-    .soft(ofPolicies)
-    .toEqual([...closing.map((one) => `policy-closes:${space}/${one}`), ...opening])
+  const ofPolicies = blockers.filter((one) => one.startsWith('policy-'))
+  expect.soft(ofPolicies).toEqual([...closing.map((one) => `policy-closes:${space}/${one}`), ...opening])
   const folder = join(operator.home, 'edited')
   await operator.must('policies', '-o', folder)
   expect.soft(readdirSync(folder)).toEqual(closing.map((one) => `${space}.${one}.yaml`))
   await apply(lab, ...readdirSync(folder).map((file) => parse(readFileSync(join(folder, file), 'utf8'))))
-  accept(operator, ...opening)
+  const hanging = `node-connections-hang:${space}/from-tunnel`
+  expect.soft(blockers).toContain(hanging)
+  accept(operator, ...opening, hanging)
   expect(await blockersOf(operator)).toEqual([])
   const { differences } = await json(operator, 'policies')
   keep(
