@@ -61,6 +61,8 @@ export interface Allowed {
   balancer?: 'followed'
   /** Whether Cilium may translate Services at the sockets of pods. The pods that call Services must then last. */
   mayBalanceInPods?: boolean
+  /** How often a pod is replaced. By default, as often as this cluster bears. */
+  newPodEveryMs?: number
 }
 
 /** Keeps the probe on the pods of the workload while they come, go and restart. */
@@ -183,7 +185,7 @@ export async function observe(lab: Lab, work: () => Promise<unknown>, allowed: A
       if (needed.length > 0) waiting = unsettled(Object.fromEntries(needed), probe.recorded)
       return waiting.length === 0 ? true : undefined
     })
-    replaced = every(newPodEveryMs(lab), stage.replaceOne, replacing.signal)
+    replaced = every(allowed.newPodEveryMs ?? newPodEveryMs(lab), stage.replaceOne, replacing.signal)
     ;[startedMs, cpuBeforeMs] = [Date.now(), probe.cpuMs()]
     await work()
     tookMs = Date.now() - startedMs

@@ -4,12 +4,14 @@ import { policySpecSchema } from '../../src/access/kube/policy-spec.ts'
 import { firewallFamily } from '../../src/cluster/host/firewall.ts'
 import { namespacedName } from '../../src/cluster/pods/namespaced-name.ts'
 import { flowNameOf, workloadForKubectl, workloadTitle } from '../../src/cluster/pods/workload.ts'
+import { placedRules, podRanges } from '../../src/cluster/policies/ranges.ts'
 import { surveyOf } from '../../src/cluster/policies/survey.ts'
-import { matches } from '../../src/cluster/policies/verdict.ts'
+import { blocksIn, matches } from '../../src/cluster/policies/verdict.ts'
 import { withValue } from '../../src/cluster/values/paths.ts'
 import type { Finding } from '../../src/engine/model.ts'
 import { withPodCidr } from '../../src/inventory/move.ts'
 import type { Inventory } from '../../src/inventory/schema.ts'
+import { isInCidr } from '../../src/model/facts/cidr.ts'
 import type { Facts, NodeFacts } from '../../src/model/facts/facts.ts'
 import { about, answered } from '../collect/sections.ts'
 
@@ -274,6 +276,14 @@ const objects: Action[] = [
       // Another finding of that policy may have had the same edit.
       const edit = surveyOf(facts, inventory).edits.find(({ policy }) => policy === own)
       if (edit) facts.kube.policies = facts.kube.policies.flatMap((one) => (one === own ? edit.edited : one))
+    },
+  ],
+  [
+    /widen the range to the node's whole pod range/g,
+    (scene) => {
+      const ranges = podRanges(scene.facts)
+      for (const block of placedRules(policyOf(scene)).flatMap(({ rule }) => blocksIn(rule)))
+        block.cidr = ranges.find((range) => isInCidr(block.cidr, range)) ?? block.cidr
     },
   ],
   [

@@ -9,13 +9,16 @@ import type { Lab } from '../../../src/lab/lab.ts'
 /** The node that is cut off and loses its power. No lasting path of the probe has an end there. */
 export const victim = 's2'
 
+/** Each new pod makes all three servers write their rules, and the checks of `migrate` wait for it. */
+const newPodEveryMs = 45_000
+
 export async function watched(
   lab: Lab,
   work: () => Promise<unknown>,
   judge: (figures: Figures) => string[] = staysOpen,
   allowed?: Allowed,
 ): Promise<void> {
-  const figures = await observe(lab, work, allowed)
+  const figures = await observe(lab, work, { newPodEveryMs, ...allowed })
   console.log(show(figures))
   expect.soft(judge(figures)).toEqual([])
 }
