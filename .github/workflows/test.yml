@@ -5,12 +5,18 @@ on:
   push:
     branches: [main]
   workflow_call:
+  schedule:
+    - cron: '17 2 * * 6'
 
 permissions:
   contents: read
 
+env:
+  # Once a week, the tests try all their seeds and variants.
+  ALL_CASES: ${{ github.event_name == 'schedule' && '1' || '' }}
+
 concurrency:
-  group: test-${{ github.ref }}
+  group: test-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -32,7 +38,7 @@ jobs:
 
   nodes:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: ${{ github.event_name == 'schedule' && 180 || 90 }}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -41,4 +47,4 @@ jobs:
         with:
           node-version: 26
       - run: npm ci
-      - run: sudo env "PATH=$PATH" CI=true npm run test:nodes -- --yes
+      - run: sudo env "PATH=$PATH" CI=true "ALL_CASES=$ALL_CASES" npm run test:nodes -- --yes

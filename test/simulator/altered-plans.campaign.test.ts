@@ -8,14 +8,16 @@ import { plan as makePlan, stepsById } from '../../src/engine/planner.ts'
 import type { Facts } from '../../src/model/facts/facts.ts'
 import { runbookOf } from '../../src/run/chosen-runbook.ts'
 import { planAgain } from '../../src/run/plan-check.ts'
+import { sampleOrAll } from '../support/all-cases.ts'
 import { type Altered, alterPlan } from './altered-plan.ts'
-import { type Base, planNow, prepare, type Scenario, simulatedVersion } from './base.ts'
+import { type Base, planNow, type Scenario, simulatedVersion } from './base.ts'
+import { afterMove } from './campaign.ts'
 import { emptyDisk, journalBytes } from './operator/disk.ts'
 import { play, unaltered } from './play.ts'
 import type { RandomState } from './random.ts'
 import type { Simulation } from './simulation.ts'
 
-const cases = Number(process.env.ALTERED_PLANS ?? 200)
+const cases = Number(process.env.ALTERED_PLANS ?? sampleOrAll(24, 200))
 
 interface Done {
   stepId: string
@@ -69,14 +71,11 @@ function hidden(done: readonly Done[], plan: Plan, honest: ReadonlyMap<string, D
 
 const small: Scenario = { servers: 1, agents: 1, hostPort: true, flags: 'mixed', order: 'staged', tunnelPort: 8473 }
 
-const migration = () => prepare(small)
+const migration = async () => (await afterMove(small)).base
 
 /** The chart's values come from the cluster here, not from the inventory. */
 async function routingModeChange(): Promise<Base> {
-  const base = await migration()
-  const simulation = base.simulation.fork()
-  expect(await play(simulation, base, 'forward', 'stop', unaltered)).toBe('finished')
-  await simulation.idle(60_000)
+  const { base, simulation } = await afterMove(small)
   simulation.disk = emptyDisk()
   const { inventory } = base.run
   const planned = await planNow(simulation, inventory, 'routing-mode-change', { to: 'native' })

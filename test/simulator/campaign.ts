@@ -44,21 +44,31 @@ export function oneChange(): Alter {
   return (context) => ({ ...context, operator: { ...context.operator, confirm } })
 }
 
-const prepared = new Map<Scenario, Promise<Prepared>>()
+const wholeRuns = new Map<Scenario, Promise<{ base: Base; whole: Simulation }>>()
 
-/** It takes two whole runs, so all tests of a process share the result. Fork its simulations before you change them. */
-export function prepareScenario(scenario: Scenario): Promise<Prepared> {
-  const known = prepared.get(scenario) ?? runUndisturbed(scenario)
-  prepared.set(scenario, known)
-  return known
+/** A cluster a minute after a run that nobody has disturbed. All tests of a process share the run: fork `base.simulation`. */
+export async function afterMove(scenario: Scenario): Promise<{ base: Base; simulation: Simulation }> {
+  const { base, whole } = await wholeRuns.getOrInsertComputed(scenario, runWhole)
+  return { base, simulation: whole.fork() }
 }
 
-async function runUndisturbed(scenario: Scenario): Promise<Prepared> {
+async function runWhole(scenario: Scenario) {
   const base = await prepare(scenario)
   const whole = base.simulation.fork()
   const end = await play(whole, base, 'forward', 'stop', unaltered)
   if (end !== 'finished') throw new Error(`a run that nobody disturbs ended otherwise: ${JSON.stringify(end)}`)
   await whole.idle(idleMs)
+  return { base, whole }
+}
+
+const prepared = new Map<Scenario, Promise<Prepared>>()
+
+/** It takes two whole runs, so all tests of a process share the result. Fork its simulations before you change them. */
+export const prepareScenario = (scenario: Scenario): Promise<Prepared> =>
+  prepared.getOrInsertComputed(scenario, runInSteps)
+
+async function runInSteps(scenario: Scenario): Promise<Prepared> {
+  const { base, simulation: whole } = await afterMove(scenario)
   const moments = [base.simulation.fork()]
   const step = base.simulation.fork()
   while ((await play(step, base, 'forward', 'stop', oneChange())) !== 'finished') moments.push(step.fork())

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
-import { type Base, planNow, prepare } from './base.ts'
-import { scenarios } from './campaign.ts'
+import { variants } from '../support/all-cases.ts'
+import { type Base, planNow } from './base.ts'
+import { afterMove, scenarios } from './campaign.ts'
 import { differences, type EndState, endStateOf } from './end-state.ts'
 import { expectKilledAnywhere } from './killed-anywhere.ts'
 import { emptyDisk } from './operator/disk.ts'
@@ -17,11 +18,8 @@ interface Moved {
 async function moved(at: number): Promise<Moved> {
   const scenario = scenarios[at]
   if (scenario === undefined) throw new Error('no such scenario')
-  const base = await prepare(scenario)
+  const { base, simulation } = await afterMove(scenario)
   const origin = endStateOf(base.simulation.state)
-  const simulation = base.simulation.fork()
-  expect(await play(simulation, base, 'forward', 'stop', unaltered)).toBe('finished')
-  await simulation.idle(60_000)
   simulation.disk = emptyDisk()
   const planned = await planNow(simulation, base.run.inventory, 'cilium-to-flannel', {})
   return { origin, simulation, back: { ...base, simulation, run: { ...base.run, ...planned, runId: 'back' } } }
@@ -33,17 +31,20 @@ const isKept = (line: string): boolean =>
 /** Flags are set where they win, and not taken away: what they were before nobody knows. */
 const isFlags = (line: string): boolean => / files: [-+] .*\/etc\/(rancher\/k3s\/|systemd\/system\/k3s)/.test(line)
 
-test.each([0, 1, 2, 3])('scenario %d: moves back to flannel without the run that moved to Cilium', async (at) => {
-  const { origin, simulation, back } = await moved(at)
-  expect(back.run.plan.findings.filter(({ level }) => level === 'blocks')).toEqual([])
-  expect(await play(simulation, back, 'forward', 'stop', unaltered)).toBe('finished')
-  await simulation.idle(60_000)
-  const end = endStateOf(simulation.state)
-  expect(differences(origin, end).filter((line) => !isKept(line) && !isFlags(line))).toEqual([])
-  expect(end.reach).toEqual(origin.reach)
-  const again = await planNow(simulation, back.run.inventory, 'cilium-to-flannel', {})
-  expect(again.plan.steps).toEqual([])
-})
+test.each([0, ...variants(1, 2, 3)])(
+  'scenario %d: moves back to flannel without the run that moved to Cilium',
+  async (at) => {
+    const { origin, simulation, back } = await moved(at)
+    expect(back.run.plan.findings.filter(({ level }) => level === 'blocks')).toEqual([])
+    expect(await play(simulation, back, 'forward', 'stop', unaltered)).toBe('finished')
+    await simulation.idle(60_000)
+    const end = endStateOf(simulation.state)
+    expect(differences(origin, end).filter((line) => !isKept(line) && !isFlags(line))).toEqual([])
+    expect(end.reach).toEqual(origin.reach)
+    const again = await planNow(simulation, back.run.inventory, 'cilium-to-flannel', {})
+    expect(again.plan.steps).toEqual([])
+  },
+)
 
 test('killed anywhere and resumed, it ends in the same state', async () => {
   const { simulation, back } = await moved(1)

@@ -1,5 +1,6 @@
 import { afterEach, expect, test } from 'vitest'
 import type { Outcome } from '../../src/access/ssh/node.ts'
+import { sampleOrAll } from '../support/all-cases.ts'
 import { prepareScenario } from './campaign.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { OperatorProcess } from './operator/process.ts'
@@ -7,7 +8,7 @@ import { play, unaltered } from './play.ts'
 import { brokenPromises } from './promises/all.ts'
 import { between, nextRandom, oneOf, type RandomState } from './random.ts'
 
-const seeds = Number(process.env.HOSTILE_SEEDS ?? 30)
+const seeds = Number(process.env.HOSTILE_SEEDS ?? sampleOrAll(6, 30))
 const firstSeed = Number(process.env.HOSTILE_FIRST_SEED ?? 0)
 const hostile = 'a1'
 

@@ -1,4 +1,5 @@
 import { expect } from 'vitest'
+import { sampleOrAll } from '../support/all-cases.ts'
 import type { Base } from './base.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { play, unaltered } from './play.ts'
@@ -8,6 +9,7 @@ const idleMs = 60_000
 
 /**
  * A run from `start` that is killed at instants spread over the whole of it, and resumed, ends as one that was not.
+ * @param parts into how many the instants cut the run, with ALL_CASES=1
  * @param mayDiffer lines of the end state that depend on the moment of the kill
  * @param tries what is said to drift by each process after the kill; one of them has to come to the end
  */
@@ -25,7 +27,8 @@ export async function expectKilledAnywhere(
   await whole.idle(idleMs)
   const end = endStateOf(whole.state)
   const span = whole.instants - start.instants
-  for (let part = 1; part < parts; part++) {
+  const stride = sampleOrAll(parts / 4, 1)
+  for (let part = stride; part < parts; part += stride) {
     const when = `killed in part ${part}`
     const simulation = start.fork()
     simulation.faults = [{ at: start.instants + Math.round((span * part) / parts), kind: 'kill', chance: 0 }]

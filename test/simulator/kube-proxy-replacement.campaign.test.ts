@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { type Base, planNow, prepare } from './base.ts'
-import { scenarios } from './campaign.ts'
+import { type Base, planNow } from './base.ts'
+import { afterMove, scenarios } from './campaign.ts'
 import { savedTables } from './cluster/netfilter.ts'
 import { attempt, attemptFromOutside } from './cluster/reach.ts'
 import { differences, endStateOf } from './end-state.ts'
@@ -16,12 +16,7 @@ interface Planned {
 
 /** A cluster that has moved to Cilium, with a plan to replace kube-proxy. */
 async function ready(): Promise<Planned> {
-  const [, scenario] = scenarios
-  if (scenario === undefined) throw new Error('no such scenario')
-  const base = await prepare(scenario)
-  const simulation = base.simulation.fork()
-  expect(await play(simulation, base, 'forward', 'stop', unaltered)).toBe('finished')
-  await simulation.idle(60_000)
+  const { base, simulation } = await afterMove(scenarios[1])
   simulation.disk = emptyDisk()
   const run = await planNow(simulation, base.run.inventory, 'kube-proxy-replacement', {})
   expect(run.plan.findings.filter(({ level }) => level === 'blocks')).toEqual([])

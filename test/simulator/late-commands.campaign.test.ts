@@ -1,5 +1,6 @@
 import { beforeAll, expect, test } from 'vitest'
 import { describeCommand } from '../../src/access/ssh/run.ts'
+import { sampleOrAll } from '../support/all-cases.ts'
 import { oneChange, prepareScenario, scenarios } from './campaign.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { play, unaltered } from './play.ts'
@@ -63,12 +64,13 @@ function race(simulation: Simulation, nth: number, lagMs: number): () => boolean
 }
 
 test.each([
-  ['just before', 0],
-  ['2 s after', 2_000],
-])('a command that was cut off and runs %s its second try does no harm', async (_when, lagMs) => {
+  ['just before', 0, 0],
+  ['2 s after', 2_000, 6],
+])('a command that was cut off and runs %s its second try does no harm', async (_when, lagMs, offset) => {
   const { base, end } = prepared
   const unraced: string[] = []
-  for (const { moment, nth, what } of cases) {
+  const sample = cases.filter((_, at) => at % 12 === offset)
+  for (const { moment, nth, what } of sampleOrAll(sample, cases)) {
     const simulation = moment.fork()
     const hasRaced = race(simulation, nth, lagMs)
     await play(simulation, base, 'forward', 'stop', oneChange())

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { isBlocking } from '../../src/engine/model.ts'
 import { joinerKey } from '../../src/moves/in-place/joiner-taint.ts'
+import { seedsOf, variants } from '../support/all-cases.ts'
 import { type Base, inventoryOf, planNow } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { end, reconcile } from './cluster/evolve.ts'
@@ -81,7 +82,7 @@ async function expectEnds(simulation: Simulation, first: Base, go, scenario = ''
   }
 }
 
-test.each(['adopt', 'trial', 'commit'])(
+test.each(['trial', ...variants('adopt', 'commit')])(
   'one that joins after %s is named at once, and brought along',
   async (stepId) => {
     const { simulation, first, join } = await moveTo(stepId, small)
@@ -172,11 +173,14 @@ test('the taint of one that joins in the trial goes with a switch back, and when
   }
 })
 
-test.each(['adopt', 'trial', 'commit-servers'])('one that is deleted after %s stops neither way', async (stepId) => {
-  const { simulation, first } = await moveTo(stepId, large)
-  remove(simulation)
-  await expectEnds(simulation, first, (await takeOver(simulation, first, inventoryOf(small))).go)
-})
+test.each(['commit-servers', ...variants('adopt', 'trial')])(
+  'one that is deleted after %s stops neither way',
+  async (stepId) => {
+    const { simulation, first } = await moveTo(stepId, large)
+    remove(simulation)
+    await expectEnds(simulation, first, (await takeOver(simulation, first, inventoryOf(small))).go)
+  },
+)
 
 test('one that is replaced under its name stops neither way', async () => {
   const { simulation, first } = await moveTo('trial', large)
@@ -189,24 +193,23 @@ test('one that is replaced under its name stops neither way', async () => {
   await expectEnds(simulation, first, (await takeOver(simulation, first)).go)
 })
 
-test.each([
-  ['forward', 'cilium-beside'],
-  ['forward', 'commit-flags'],
-  ['back', 'flannel-rules'],
-])('one that is deleted on the way %s from %s ends the waits, and is named', async (way, stepId) => {
-  const { simulation, first } = await moveTo(stepId, large)
-  let deletedMs = 0
-  const from = simulation.instants
-  simulation.onInstant = (_process, point = '') => {
-    if (deletedMs > 0 || simulation.instants < from + 20 || !/^task\.(afterApply|beforeUndo)/.test(point)) return
-    deletedMs = simulation.state.nowMs
-    remove(simulation)
-  }
-  expect(await arrive(simulation, first, way)).toMatch(/the cluster no longer has a2/i)
-  if (way === 'forward') expect(simulation.state.nowMs - deletedMs).toBeLessThan(30_000)
-  // A rollback does not stop there.
-  else expect(new Set(Object.values(simulation.state.nodes).flatMap(carriersOf))).toEqual(new Set(['flannel']))
-})
+test.each([['forward', 'commit-flags'], ['back', 'flannel-rules'], ...variants(['forward', 'cilium-beside'])])(
+  'one that is deleted on the way %s from %s ends the waits, and is named',
+  async (way, stepId) => {
+    const { simulation, first } = await moveTo(stepId, large)
+    let deletedMs = 0
+    const from = simulation.instants
+    simulation.onInstant = (_process, point = '') => {
+      if (deletedMs > 0 || simulation.instants < from + 20 || !/^task\.(afterApply|beforeUndo)/.test(point)) return
+      deletedMs = simulation.state.nowMs
+      remove(simulation)
+    }
+    expect(await arrive(simulation, first, way)).toMatch(/the cluster no longer has a2/i)
+    if (way === 'forward') expect(simulation.state.nowMs - deletedMs).toBeLessThan(30_000)
+    // A rollback does not stop there.
+    else expect(new Set(Object.values(simulation.state.nodes).flatMap(carriersOf))).toEqual(new Set(['flannel']))
+  },
+)
 
 test('one that joins with flannel in the commit is named by a step that does not read the API', async () => {
   const { simulation, first, join } = await moveTo('services-kept', small)
@@ -265,10 +268,7 @@ function lifeOf(simulation: Simulation, random: RandomState) {
 }
 
 const beginnings = [await moveTo('origin-kept', small), await moveTo('origin-kept', large)] as const
-const seeds = Array.from(
-  { length: Number(process.env.LIVING_SEEDS ?? 30) },
-  (_, at) => at + Number(process.env.LIVING_FROM ?? 1),
-)
+const seeds = seedsOf('LIVING', [3], 30)
 
 test.each(seeds)('scenario %d: the cluster lives and the folder is lost, in both directions', async (seed) => {
   const random = { random: seed * 7_919 }

@@ -1,15 +1,20 @@
 import { expect, test } from 'vitest'
-import { prepareScenario, runSeed, scenarios } from './campaign.ts'
+import { sampleOrAll } from '../support/all-cases.ts'
+import { afterMove, prepareScenario, runSeed, scenarios, scheduleOf } from './campaign.ts'
 import { differences, endStateOf } from './end-state.ts'
+import { faultKinds } from './faults.ts'
+import { sampleSeeds } from './keeps.ts'
 import { play, unaltered } from './play.ts'
 
-test.each(scenarios)(
+// Node by node, five nodes take as long as all other scenarios together.
+const quick = scenarios.filter(({ order, agents }) => order !== 'live' || agents < 2)
+
+test.each(sampleOrAll(quick, [...scenarios]))(
   '$servers servers, $agents agents, $order: a whole migration and its way back',
   async (scenario) => {
-    const { base, end } = await prepareScenario(scenario)
+    const { base, simulation } = await afterMove(scenario)
     const origin = endStateOf(base.simulation.state)
-    const simulation = base.simulation.fork()
-    expect(await play(simulation, base, 'forward', 'stop', unaltered)).toBe('finished')
+    const end = endStateOf(simulation.state)
     const moved = Object.values(simulation.state.nodes)
       .flatMap(({ sandboxes }) => sandboxes)
       .filter(({ ready, network }) => ready && network !== 'host')
@@ -23,6 +28,11 @@ test.each(scenarios)(
     expect(differences(origin, endStateOf(simulation.state))).toEqual([])
   },
 )
+
+test('the sample of seeds has each kind of fault', () => {
+  const drawn = sampleSeeds.flatMap((seed) => scheduleOf(seed, []).faults.map(({ kind }) => kind))
+  expect(new Set(drawn)).toEqual(new Set(faultKinds))
+})
 
 test('the same seed gives the same run', async () => {
   const prepared = await prepareScenario(scenarios[0])

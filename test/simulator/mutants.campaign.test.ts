@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { FailedError } from '../../src/base/errors.ts'
+import { sampleOrAll } from '../support/all-cases.ts'
 import { defect, prepareScenario, runSeed, scenarios, scheduleOf } from './campaign.ts'
 import { type Mutant, mutants } from './mutants.ts'
 
-/** Fewer than the campaign plays on an engine that nothing was planted into. */
 const seedsEnough = 50
 const [staged] = scenarios
 const prepared = prepareScenario(staged)
@@ -30,7 +30,13 @@ async function firstCaught(mutant: Mutant, seeds: Iterable<number>): Promise<str
   throw new Error([`no seed broke ${mutant.caughtBy}`, ...others].join('\n'))
 }
 
-test.each(Object.entries(mutants))('%s: caught', async (_name, mutant) => {
+const all = Object.entries(mutants)
+const promiseOf = ({ caughtBy }: Mutant) => caughtBy.source.split(':')[0]
+const firstOfEachPromise = all.filter(
+  ([, mutant], at) => all.findIndex(([, other]) => promiseOf(other) === promiseOf(mutant)) === at,
+)
+
+test.each(sampleOrAll(firstOfEachPromise, all))('%s: caught', async (_name, mutant) => {
   const caught = firstCaught(mutant, await seedsInOrder(mutant))
   await expect(caught).resolves.toMatch(/^seed /)
   process.stderr.write(`  ${(await caught).slice(0, 160)}\n`)

@@ -1,6 +1,7 @@
 /** P34. One path breaks at a random moment, while the run goes on, or rests at a checkpoint. */
 import { expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
+import { seedsOf } from '../support/all-cases.ts'
 import { gateway } from './cluster/reach.ts'
 import { type Alter, unaltered } from './play.ts'
 import { between, oneOf } from './random.ts'
@@ -67,12 +68,12 @@ async function play(seed: number, alter: Alter = unaltered) {
   return { seed, cut, passed, wasBlocked: code === exitCodes.blocked }
 }
 
-const [first, count] = [Number(process.env.NO_RETURN_FROM ?? 1), Number(process.env.NO_RETURN_SEEDS ?? 10)]
+const seeds = seedsOf('NO_RETURN', [1, 2], 10)
 
 test('no run passes a point of no return while a path is broken', async () => {
   const played = []
-  for (let seed = first; seed < first + count; seed++) played.push(await play(seed))
-  console.log(`${played.filter(({ wasBlocked }) => wasBlocked).length} of ${count} runs were blocked`)
+  for (const seed of seeds) played.push(await play(seed))
+  console.log(`${played.filter(({ wasBlocked }) => wasBlocked).length} of ${seeds.length} runs were blocked`)
   expect(played.filter(({ passed }) => passed.length > 0)).toEqual([])
 })
 

@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { toolVersion } from '../../src/base/version.ts'
 import type { EngineEvent } from '../../src/engine/events.ts'
 import { standing } from '../../src/report/status-text.ts'
+import { variants } from '../support/all-cases.ts'
 import { prepare } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { cutOff } from './cluster/evolve.ts'
@@ -51,31 +52,34 @@ test('a rollback from the trial says at once that the pods are back on flannel',
 
 describe('in the trial', () => {
   // The first to be locked, the lifeboat and the canary.
-  test.each(['s1', 's3', 'a1'])('%s is off: the others go back, and it follows when it boots', async (down) => {
-    const simulation = at('trial-holds')
-    const { state, trace } = simulation
-    simulation.powerOff(down, downMs)
-    const sentBefore = trace.length
-    const { notes, alter } = listening(simulation)
-    expect(await go(simulation, 'back', undefined, alter)).toMatch(
-      `${down} does not answer over SSH.\n3 of 4 nodes are on flannel`,
-    )
-    expect(notes[0]?.message).toMatch(`the pods are back on flannel, except on ${down}`)
-    expect(notes[0]?.afterMs).toBeLessThan(5_000)
-    expect(standing(await runState(simulation))).toMatch(`being rolled back: ${down} does not answer`)
-    expect(trace.slice(sentBefore).filter((one) => one.kind === 'sent' && one.to === down)).toSatisfy((sent) =>
-      sent.every(({ what }: { what: string }) => isLocking(what) || what.includes('"kind":"Node"')),
-    )
-    const withCilium = Object.values(state.nodes).filter(
-      ({ handover, links }) => handover || links.some(({ name }) => /^(cilium|lxc)/.test(name)),
-    )
-    expect(withCilium.map(({ name }) => name)).toEqual([down])
+  test.each(['s1', ...variants('s3', 'a1')])(
+    '%s is off: the others go back, and it follows when it boots',
+    async (down) => {
+      const simulation = at('trial-holds')
+      const { state, trace } = simulation
+      simulation.powerOff(down, downMs)
+      const sentBefore = trace.length
+      const { notes, alter } = listening(simulation)
+      expect(await go(simulation, 'back', undefined, alter)).toMatch(
+        `${down} does not answer over SSH.\n3 of 4 nodes are on flannel`,
+      )
+      expect(notes[0]?.message).toMatch(`the pods are back on flannel, except on ${down}`)
+      expect(notes[0]?.afterMs).toBeLessThan(5_000)
+      expect(standing(await runState(simulation))).toMatch(`being rolled back: ${down} does not answer`)
+      expect(trace.slice(sentBefore).filter((one) => one.kind === 'sent' && one.to === down)).toSatisfy((sent) =>
+        sent.every(({ what }: { what: string }) => isLocking(what) || what.includes('"kind":"Node"')),
+      )
+      const withCilium = Object.values(state.nodes).filter(
+        ({ handover, links }) => handover || links.some(({ name }) => /^(cilium|lxc)/.test(name)),
+      )
+      expect(withCilium.map(({ name }) => name)).toEqual([down])
 
-    await simulation.idle(downMs + 60_000)
-    expect(networksOf(simulation)[down]).toBe('flannel')
-    expect(endStateOf(state).reach).toEqual(origin.reach)
-    await expectRolledBack(simulation)
-  })
+      await simulation.idle(downMs + 60_000)
+      expect(networksOf(simulation)[down]).toBe('flannel')
+      expect(endStateOf(state).reach).toEqual(origin.reach)
+      await expectRolledBack(simulation)
+    },
+  )
 
   test('a node is cut off and keeps running: its pods survive, and follow when it is back', async () => {
     const simulation = at('trial-holds')
@@ -109,15 +113,18 @@ describe('in the trial', () => {
     expect([networksOf(simulation), broken(simulation)]).toEqual([allOn('cilium'), []])
   })
 
-  test.each(['switch', 'adopt', 'keeper'])('killed in the undo of %s while a node is off, it goes on', async (id) => {
-    const simulation = at('trial-holds')
-    simulation.powerOff('a1', downMs)
-    killAt(simulation, `task.afterUndo:${id}`)
-    expect(await go(simulation, 'back')).toBe('killed')
-    expect(await go(simulation, 'back')).toMatch('a1 does not answer')
-    await simulation.idle(downMs + 60_000)
-    await expectRolledBack(simulation)
-  })
+  test.each(['switch', ...variants('adopt', 'keeper')])(
+    'killed in the undo of %s while a node is off, it goes on',
+    async (id) => {
+      const simulation = at('trial-holds')
+      simulation.powerOff('a1', downMs)
+      killAt(simulation, `task.afterUndo:${id}`)
+      expect(await go(simulation, 'back')).toBe('killed')
+      expect(await go(simulation, 'back')).toMatch('a1 does not answer')
+      await simulation.idle(downMs + 60_000)
+      await expectRolledBack(simulation)
+    },
+  )
 
   test('two servers that return while the rollback runs are taken along', async () => {
     const simulation = at('trial-holds')
@@ -171,23 +178,21 @@ describe('in the move all at once', async () => {
   const before = endStateOf(staged.simulation.state)
   const back = (simulation: Simulation) => play(simulation, staged, 'back', 'stop', unaltered)
 
-  test.each([
-    ['cni-seed', 'a1'],
-    ['cni-seed', 's2'],
-    ['stop-servers', 's2'],
-    ['flags', 'a1'],
-  ])('after %s, with %s off, the API is back before that node is', async (stepId, down) => {
-    const simulation = staged.simulation.fork()
-    await play(simulation, staged, 'forward', 'stop', unaltered, stepId)
-    simulation.powerOff(down, 2 * downMs)
-    expect(await back(simulation)).toEqual({ error: expect.stringContaining(`waits for ${down}`) })
-    await simulation.idle(45_000)
-    expect(apiServers(simulation.state).length).toBe(down === 'a1' ? 3 : 2)
-    await simulation.idle(2 * downMs + 60_000)
-    expect(endStateOf(simulation.state).reach).toEqual(before.reach)
-    expect(await back(simulation)).toBe('rolled-back')
-    await simulation.idle(60_000)
-    expect(differences(before, endStateOf(simulation.state))).toEqual([])
-    expect(brokenPromises({ base: staged, trace: simulation.trace, simulation })).toEqual([])
-  })
+  test.each([['cni-seed', 'a1'], ['stop-servers', 's2'], ...variants(['cni-seed', 's2'], ['flags', 'a1'])])(
+    'after %s, with %s off, the API is back before that node is',
+    async (stepId, down) => {
+      const simulation = staged.simulation.fork()
+      await play(simulation, staged, 'forward', 'stop', unaltered, stepId)
+      simulation.powerOff(down, 2 * downMs)
+      expect(await back(simulation)).toEqual({ error: expect.stringContaining(`waits for ${down}`) })
+      await simulation.idle(45_000)
+      expect(apiServers(simulation.state).length).toBe(down === 'a1' ? 3 : 2)
+      await simulation.idle(2 * downMs + 60_000)
+      expect(endStateOf(simulation.state).reach).toEqual(before.reach)
+      expect(await back(simulation)).toBe('rolled-back')
+      await simulation.idle(60_000)
+      expect(differences(before, endStateOf(simulation.state))).toEqual([])
+      expect(brokenPromises({ base: staged, trace: simulation.trace, simulation })).toEqual([])
+    },
+  )
 })

@@ -3,15 +3,13 @@ import { describe, expect, test } from 'vitest'
 import { runbooks } from '../../runbooks/runbooks.ts'
 import { fromAnyState } from '../../src/library/for-engine.ts'
 import { standingBy } from '../../src/moves/in-place/standby.ts'
+import { seedsOf } from '../support/all-cases.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { deeds, deployed, rest, setValues } from './owner/deeds.ts'
 import { beginnings, movedFormerly, playScenario, scenarioOf } from './owner/scenarios.ts'
 import { sight } from './sighting.ts'
 
-const seeds = Array.from(
-  { length: Number(process.env.OWNER_SEEDS ?? 12) },
-  (_, at) => at + Number(process.env.OWNER_FROM ?? 1),
-)
+const seeds = seedsOf('OWNER', [4, 8, 12], 12)
 
 test.each(seeds)(
   'scenario %d: each command refuses with nothing changed, or leaves a working cluster',

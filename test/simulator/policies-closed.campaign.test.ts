@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
+import { sampleOrAll } from '../support/all-cases.ts'
 import { prepare, type Scenario } from './base.ts'
-import { prepareScenario, runSeed } from './campaign.ts'
+import { afterMove, prepareScenario, runSeed } from './campaign.ts'
 import { differences, endStateOf, reachLines } from './end-state.ts'
 import { formatFaults } from './faults.ts'
 import { type Alter, play, unaltered } from './play.ts'
@@ -8,7 +9,7 @@ import type { Simulation } from './simulation.ts'
 
 const scenario: Scenario = {
   servers: 3,
-  agents: 2,
+  agents: sampleOrAll(0, 2),
   hostPort: true,
   flags: 'mixed',
   order: 'live-closed',
@@ -72,12 +73,10 @@ test('with policies closed, pods that policies keep apart never connect; with po
 })
 
 test('ends in the same state as with policies open, and a rollback restores everything', async () => {
-  const { base, end } = await prepareScenario(scenario)
-  const open = await prepareScenario({ ...scenario, order: 'live' })
-  expect(differences(open.end, end)).toEqual([])
+  const { base, simulation } = await afterMove(scenario)
+  const open = await afterMove({ ...scenario, order: 'live' })
+  expect(differences(endStateOf(open.simulation.state), endStateOf(simulation.state))).toEqual([])
   const origin = endStateOf(base.simulation.state)
-  const simulation = base.simulation.fork()
-  expect(await play(simulation, base, 'forward', 'stop', unaltered)).toBe('finished')
   expect(await play(simulation, base, 'back', 'stop', unaltered)).toBe('rolled-back')
   await simulation.idle(60_000)
   expect(differences(origin, endStateOf(simulation.state))).toEqual([])
@@ -85,7 +84,7 @@ test('ends in the same state as with policies open, and a rollback restores ever
 
 test('every promise is kept, with any fault', async () => {
   const prepared = await prepareScenario(scenario)
-  for (let seed = 1; seed <= 40; seed++) {
+  for (let seed = 1; seed <= sampleOrAll(2, 40); seed++) {
     const { faults, broken } = await runSeed(prepared, seed)
     expect(broken, `seed ${seed}: ${formatFaults(faults)}`).toEqual([])
   }

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest'
 import type { Json } from '../../src/engine/json.ts'
-import { acceptingTunnelPort, type Base, planNow, prepare } from './base.ts'
-import { scenarios } from './campaign.ts'
+import { variants } from '../support/all-cases.ts'
+import { acceptingTunnelPort, type Base, planNow } from './base.ts'
+import { afterMove, scenarios } from './campaign.ts'
 import { differences, endStateOf } from './end-state.ts'
 import { expectKilledAnywhere } from './killed-anywhere.ts'
 import { emptyDisk } from './operator/disk.ts'
@@ -26,14 +27,7 @@ async function played({ simulation, base }: Planned, what: 'forward' | 'back' = 
 }
 
 /** A cluster that runs Cilium with a tunnel. */
-async function moved(): Promise<Planned> {
-  const [, scenario] = scenarios
-  if (scenario === undefined) throw new Error('no such scenario')
-  const base = await prepare(scenario)
-  const simulation = base.simulation.fork()
-  await played({ simulation, base })
-  return { simulation, base }
-}
+const moved = (): Promise<Planned> => afterMove(scenarios[1])
 
 const toNative = async ({ simulation, base }: Planned) =>
   planned(simulation.fork(), base, 'routing-mode-change', { to: 'native' })
@@ -88,11 +82,11 @@ test.each(['routing-mode-change', 'cilium-revert-to-vxlan'])(
   },
 )
 
-test('a rollback from before any change restores the former mode, also if it is killed', async () => {
+test('a rollback from before a change restores the former mode, also if it is killed', async () => {
   const start = await moved()
   const origin = endStateOf(start.simulation.state)
   const { simulation, base } = await toNative(start)
-  for (const step of ['routing-values', 'routing-agents-1', 'routing-strategy', 'unquiet', 'measured']) {
+  for (const step of ['routing-strategy', ...variants('routing-values', 'routing-agents-1', 'unquiet', 'measured')]) {
     const one = simulation.fork()
     const confirm = async ({ stepId }: { stepId: string }) => (stepId === step ? ('stop' as const) : ('go' as const))
     await play(one, base, 'forward', 'stop', (context) => ({ ...context, operator: { ...context.operator, confirm } }))

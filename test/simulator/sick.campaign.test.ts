@@ -1,15 +1,14 @@
 /** SICK_SEEDS=1000 plays more cases, from SICK_FROM on. */
 import { describe, expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
+import { seedsOf, variants } from '../support/all-cases.ts'
 import { type Case, caseOf, siteOf } from './sick/cases.ts'
 import { playCase, type Verdict } from './sick/judge.ts'
 import { carriersOf, runningPodFaults } from './sick/new-pods.ts'
 import { Story } from './sick/story.ts'
 
-const seeds = Array.from(
-  { length: Number(process.env.SICK_SEEDS ?? 20) },
-  (_, at) => at + Number(process.env.SICK_FROM ?? 1),
-)
+/** The sample has the sicknesses that no fixed case has: a full disk, and an operator who is away. */
+const seeds = seedsOf('SICK', [1, 9, 18], 20)
 
 const { done, stopped } = exitCodes
 const codesOf = ({ exits }: Verdict) => exits.map(({ code }) => code)
@@ -61,11 +60,9 @@ test.each([
 })
 
 test.each([
-  ['k3s-fails:s1 at 1th'],
-  ['k3s-fails:s1 at flannel:s1'],
-  ['down:s1 at 1th'],
-  ['down:s1 at flannel:s1'],
-  ['down:s1 at flannel:a1'],
+  'k3s-fails:s1 at 1th',
+  'down:s1 at flannel:a1',
+  ...variants('k3s-fails:s1 at flannel:s1', 'down:s1 at 1th', 'down:s1 at flannel:s1'),
 ])('a rollback that loses the only server (%s) keeps the agents together, and names it', async (trouble) => {
   const events = [`rollback, ${trouble}`, 'rollback']
   const { exits } = await played({ cluster: 'one server', from: 'pods-carried', events })
@@ -80,7 +77,7 @@ test.each([
   for (const name of names) expect(exits[0].error).toContain(name)
 })
 
-test.each(['5th', '8th', '11th'])(
+test.each(['8th', ...variants('5th', '11th')])(
   'a rollback that is killed at its %s write, while it takes the locks, is not mistaken for a take-over',
   async (moment) => {
     const events = [`rollback, kill at ${moment}`, 'down:s1', 'rollback']
@@ -124,41 +121,43 @@ describe('after a finished move on three servers', () => {
     expect(codesOf(await played({ ...finished(...events), afterHealing }))).toEqual([stopped, done])
   })
 
-  test.each(['10s', 'flannel:s2', 'flannel:s3'])('a server that boots at %s is taken along', async (moment) => {
-    const one = finished('agents dial s1', 'down:s1', 'wait 60s', `rollback, heal down:s1 at ${moment}`)
-    expect(codesOf(await played(one))).toEqual([done])
-  })
+  test.each(['flannel:s2', ...variants('10s', 'flannel:s3')])(
+    'a server that boots at %s is taken along',
+    async (moment) => {
+      const one = finished('agents dial s1', 'down:s1', 'wait 60s', `rollback, heal down:s1 at ${moment}`)
+      expect(codesOf(await played(one))).toEqual([done])
+    },
+  )
 
   // For 40 s the API still calls the node Ready.
-  test.each([
-    ['s1', '1s'],
-    ['s1', '60s'],
-    ['s2', '1s'],
-    ['s3', '1s'],
-  ])('the etcd member of %s was cut off %s ago: the others get flannel', async (name, time) => {
-    const verdict = await played(finished(`etcd-cut-off:${name}`, `wait ${time}`, 'rollback'))
-    expect(codesOf(verdict)).toEqual([stopped, done])
-    expect(verdict.exits[0].error).toContain(name)
-  })
+  test.each([['s1', '1s'], ...variants(['s1', '60s'], ['s2', '1s'], ['s3', '1s'])])(
+    'the etcd member of %s was cut off %s ago: the others get flannel',
+    async (name, time) => {
+      const verdict = await played(finished(`etcd-cut-off:${name}`, `wait ${time}`, 'rollback'))
+      expect(codesOf(verdict)).toEqual([stopped, done])
+      expect(verdict.exits[0].error).toContain(name)
+    },
+  )
 
   // In any order of restarts, one dies after its own, one in it, and one before it.
-  test.each(['s1', 's2', 's3'])('%s dies when two servers have flannel: the others get it', async (name) => {
-    const verdict = await played(finished(`rollback, down:${name} at flannel:2`))
-    expect(codesOf(verdict)).toEqual([stopped, done])
-    expect(verdict.exits[0].error).toContain(name)
-  })
+  test.each(['s1', ...variants('s2', 's3')])(
+    '%s dies when two servers have flannel: the others get it',
+    async (name) => {
+      const verdict = await played(finished(`rollback, down:${name} at flannel:2`))
+      expect(codesOf(verdict)).toEqual([stopped, done])
+      expect(verdict.exits[0].error).toContain(name)
+    },
+  )
 
   test.each([
-    'answer-lost:a1 at 1th',
     'answer-lost:s2 at flannel:s2',
-    'write-unanswered:s2 at 10th',
-    'write-unanswered:a1 at flannel:s1',
     'write-unanswered:a1 at flannel:a1',
+    ...variants('answer-lost:a1 at 1th', 'write-unanswered:s2 at 10th', 'write-unanswered:a1 at flannel:s1'),
   ])('%s costs no node', async (trouble) => {
     expect(codesOf(await played(finished(`rollback, ${trouble}`)))).toEqual([done])
   })
 
-  test.each([[['down:s2', 'wait 60s', 'rollback']], [['rollback, down:s3 at 10th']]])(
+  test.each([[['rollback, down:s3 at 10th']], ...variants([['down:s2', 'wait 60s', 'rollback']])])(
     'with %j, a question names the quorum',
     async (events) => {
       expect((await played(finished(...events))).questions.join('\n')).toContain('quorum')
@@ -182,7 +181,7 @@ describe('after a finished move on three servers', () => {
     expect(runningPodFaults(state, [s1, s3, a1])).toEqual([])
   })
 
-  test.each(['s1', 's2'])('s1 has no SSH, and the agent dials %s', async (name) => {
+  test.each(['s1', ...variants('s2')])('s1 has no SSH, and the agent dials %s', async (name) => {
     const verdict = await played(finished(`agents dial ${name}`, 'no-ssh:s1', 'rollback'))
     expect(codesOf(verdict)).toEqual([stopped, done])
     expect(verdict.exits[0].error).toContain('s1')
@@ -191,9 +190,8 @@ describe('after a finished move on three servers', () => {
 
 describe.each([
   ['one server', 'trial', 'a2'],
-  ['one server', 'finished', 'a2'],
-  ['three servers', 'trial', 's2'],
   ['three servers', 'finished', 's2'],
+  ...variants(['one server', 'finished', 'a2'], ['three servers', 'trial', 's2']),
 ])('%s, from %s, and %s is gone for good', (cluster, from, name) => {
   const [dies, isDeleted] = [
     [`down:${name}`, 'wait 60s'],

@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest'
+import { sampleOrAll } from '../support/all-cases.ts'
 import type { Alter } from './play.ts'
 import { playSeed, prepareStarts } from './stages/seeds.ts'
 
 const starts = await prepareStarts()
-const seeds = Array.from({ length: 15 }, (_, at) => at + 1)
+const seeds = Array.from({ length: sampleOrAll(4, 15) }, (_, at) => at + 1)
 
 test('whenever a command ends with 0, every node that answers runs the values that it claims', async () => {
   const played = []

@@ -1,6 +1,7 @@
 /** P23: the run's folder is lost. */
 import { describe, expect, test } from 'vitest'
 import { originFile } from '../../src/rollback/take-over/origin.ts'
+import { sampleOrAll, variants } from '../support/all-cases.ts'
 import { planNow, prepare } from './base.ts'
 import { inPlace } from './campaign.ts'
 import { adoptingConflist, execWords, putFile, unitFile } from './cluster/k3s.ts'
@@ -55,18 +56,22 @@ async function expectBothWays(simulation: Simulation) {
 }
 
 describe('without the folder, another machine finishes the move or rolls it back', () => {
-  test.each(underWay)('after %s', (stepId) => expectBothWays(at(stepId)))
+  // In the trial, in the commit, and when only the notes are left.
+  const sample = ['switch', 'commit-servers', 'decision-gone']
+  test.each(sampleOrAll(sample, underWay))('after %s', (stepId) => expectBothWays(at(stepId)))
 
   test.each([
-    'keeper',
-    'cilium-beside',
-    'switch',
-    'commit',
     'commit-flags',
-    'commit-servers',
-    'flannel-files',
-    'cilium-alone',
-    'keeper-gone',
+    ...variants(
+      'keeper',
+      'cilium-beside',
+      'switch',
+      'commit',
+      'commit-servers',
+      'flannel-files',
+      'cilium-alone',
+      'keeper-gone',
+    ),
   ])('after a kill in %s', async (stepId) => {
     const simulation = at(ids[ids.indexOf(stepId) - 1])
     killAt(simulation, `task.afterApply:${stepId}`)
@@ -76,14 +81,16 @@ describe('without the folder, another machine finishes the move or rolls it back
   })
 
   test.each([
-    'keeper-gone',
-    'commit-flags',
-    'commit-servers-back',
-    'commit',
     'switch',
-    'cilium-stop-way-back',
-    'adopt',
-    'cilium-beside',
+    ...variants(
+      'keeper-gone',
+      'commit-flags',
+      'commit-servers-back',
+      'commit',
+      'cilium-stop-way-back',
+      'adopt',
+      'cilium-beside',
+    ),
   ])('after a kill in the undo of %s', async (stepId) => {
     const simulation = at('admission-ends')
     killAt(simulation, `task.afterUndo:${stepId}`)

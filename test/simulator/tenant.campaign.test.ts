@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { sampleOrAll } from '../support/all-cases.ts'
 import { prepare } from './base.ts'
 import { oneChange, scenarios } from './campaign.ts'
 import { reconcile } from './cluster/evolve.ts'
@@ -44,7 +45,9 @@ function interfere(state: ClusterState, moment: number): void {
   reconcile(state)
 }
 
-test.each(scenarios.filter(({ hostPort }) => !hostPort))(
+const withoutHostPorts = scenarios.filter(({ hostPort }) => !hostPort)
+
+test.each(sampleOrAll(withoutHostPorts.slice(0, 1), withoutHostPorts))(
   '$servers servers, $agents agents, $order: tenants do not stop a run that nobody watches',
   async (scenario) => {
     const base = await prepare(scenario)

@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest'
+import { seedsOf } from '../support/all-cases.ts'
 import type { Alter } from './play.ts'
 import { playSeed, prepareParts } from './verdict/seeds.ts'
 
 const parts = await prepareParts()
-const [first, count] = [Number(process.env.VERDICT_FROM ?? 1), Number(process.env.VERDICT_SEEDS ?? 30)]
-const seeds = Array.from({ length: count }, (_, at) => first + at)
+const seeds = seedsOf('VERDICT', [1, 2, 3, 4, 5, 6], 30)
 
 test('P32: no break is missed, and no alarm is false', async () => {
   const played = []
   for (const seed of seeds) played.push({ seed, ...(await playSeed(parts, seed)) })
-  console.log(`${played.filter(({ wasBroken }) => wasBroken).length} of ${count} seeds had a real break`)
+  console.log(`${played.filter(({ wasBroken }) => wasBroken).length} of ${seeds.length} seeds had a real break`)
   expect(played.filter(({ wrong }) => wrong.length > 0)).toEqual([])
 })
 
