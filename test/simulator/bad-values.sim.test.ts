@@ -77,16 +77,9 @@ test('a crash ends the wait, the advice leads on, and rollbacks still lead to fl
   expect(differences(endStateOf(untouched.state), endStateOf(site.state))).toEqual([])
 })
 
-test('a missing Secret ends the wait, and a resume goes on once it exists', async () => {
+test('a missing Secret ends the wait until it exists. CronJobs are suspended only while the run works, or after a stop that was asked for', async () => {
   const site = moved.fork()
   expect(await failed(site, 'secret')).toContain('secret "keys" not found')
-  delete site.state.cilium.badValues
-  expect(await site.type('resume')).toBeNull()
-})
-
-test('CronJobs are suspended only while the run works, or after a stop that was asked for', async () => {
-  const site = moved.fork()
-  await failed(site, 'secret')
   delete site.state.cilium.badValues
   expect(await site.type('resume --until unproved-values')).toBeNull()
   expect(await suspended(site)).toEqual({

@@ -2,11 +2,10 @@ import { expect, test } from 'vitest'
 import { addressGapInPreviewMs } from '../../bench/gate/restarts.ts'
 import { screenOf } from '../docs/excerpts/screen.ts'
 import { Story } from './sick/story.ts'
-import { moved, shopOnFlannel } from './verdict/shop.ts'
+import { shopAtEnd } from './verdict/shop.ts'
 
 test("from ServiceLB to a pool, no probe uses ServiceLB's pods, and the rollback announces a gap that the gate can read", async () => {
-  const site = await moved(shopOnFlannel())
-  expect(await site.type('resume')).toBeNull()
+  const site = await shopAtEnd()
   const { reachability, ways } = JSON.parse(site.runs[0].disk.files['records/before.json'].text)
   const ends = [...reachability, ...ways].flatMap(({ from, to }) => [from, to])
   expect(ends).toContain('host-port:s1')
@@ -17,8 +16,7 @@ test("from ServiceLB to a pool, no probe uses ServiceLB's pods, and the rollback
 })
 
 test('a take-over whose rollback would leave ServiceLB off is refused until that is accepted', async () => {
-  const first = await moved(shopOnFlannel())
-  expect(await first.type('resume')).toBeNull()
+  const first = await shopAtEnd()
   const dies = async (point: string) =>
     expect(await new Story(first).play(`rollback, kill at task.${point}`)).toMatchObject({ code: 'killed' })
   const elsewhere = (...names: string[]) => {
@@ -39,8 +37,7 @@ test('a take-over whose rollback would leave ServiceLB off is refused until that
 })
 
 test("another machine finishes a rollback that has died while Cilium still had the stages' values", async () => {
-  const first = await moved(shopOnFlannel())
-  expect(await first.type('resume')).toBeNull()
+  const first = await shopAtEnd()
   const killed = await new Story(first).play('rollback, kill at task.beforeUndo:kube-proxy-off-flags')
   expect(killed).toMatchObject({ code: 'killed' })
   const inventory = { ...first.inventory, accept: [...first.inventory.accept, 'address-ends:shop/front'] }

@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { exitCodes } from '../../src/base/errors.ts'
 import { screenOf } from '../docs/excerpts/screen.ts'
+import { variants } from '../support/all-cases.ts'
 import { endPod } from './cluster/workloads.ts'
 import { runState } from './play.ts'
 import { type Case, siteOf } from './sick/cases.ts'
@@ -9,7 +10,7 @@ import { playCase } from './sick/judge.ts'
 import { leftovers } from './sick/leftovers.ts'
 import { carriersOf } from './sick/new-pods.ts'
 import { anotherMachine, Story } from './sick/story.ts'
-import { moved, shopOnFlannel } from './verdict/shop.ts'
+import { shopAtEnd } from './verdict/shop.ts'
 
 const { done, stopped, blocked } = exitCodes
 
@@ -45,15 +46,12 @@ test('from the end of the stages, K3s restarts once on each node, and it takes a
 describe('after a later run has applied the values', () => {
   const states = ({ site }: Story) => Promise.all(site.runs.map(async (run) => (await runState(run)).finished))
 
-  test('a plain rollback undoes only that run', async () => {
+  test('a plain rollback undoes only that run. A second changes nothing, and the command that it offers goes on to flannel', async () => {
     const story = await storyOf('later values', 'finished')
     expect(await story.play('rollback')).toMatchObject({ code: done })
     expect(nodesOf(story).flatMap(carriersOf)).toEqual(['cilium', 'cilium', 'cilium'])
     expect(await states(story)).toEqual(['rolled-back', 'done'])
-  })
 
-  test('a repeated rollback changes nothing, and the command that it offers goes on to flannel', async () => {
-    const story = await storyOf('later values', 'finished', 'rollback')
     expect(await story.play('rollback')).toMatchObject({ code: done })
     expect(await states(story)).toEqual(['rolled-back', 'done'])
     const [{ command }] = story.site.nothingToUndo.further
@@ -90,9 +88,8 @@ describe('another machine', () => {
   const missed = ['agents dial s2', 'down:s1', 'wait 60s']
 
   test.each([
-    ['three servers', 'rollback'],
     ['three servers and stages', 'rollback'],
-    ['three servers and later values', 'rollback --to flannel'],
+    ...variants(['three servers', 'rollback'], ['three servers and later values', 'rollback --to flannel']),
   ] as const)(
     '%s: finishes a rollback that a server has missed, when the release is gone',
     async (cluster, command) => {
@@ -217,8 +214,7 @@ test('with a dead etcd member, the rollback asks before the first restart of a s
 })
 
 test("ServiceLB returns only when Cilium's agents are gone, and the preview says how long the addresses are away", async () => {
-  const story = new Story(await moved(shopOnFlannel()))
-  expect(await story.play('resume')).toMatchObject({ code: done })
+  const story = new Story(await shopAtEnd())
   const { state } = story.site
   const hasServiceLb = () => state.pods.some(({ name, deleted }) => name.startsWith('svclb-') && !deleted)
   let wasBesideCilium = false

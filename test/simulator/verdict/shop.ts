@@ -44,6 +44,18 @@ export function shopOnFlannel(more: object = {}): Site {
   })
 }
 
+let finished: Promise<Site> | undefined
+
+/** After the move and all its stages. All tests of a process share the run, and each gets a copy. */
+export async function shopAtEnd(): Promise<Site> {
+  finished ??= moved(shopOnFlannel()).then(async (site) => {
+    const error = await site.type('resume')
+    if (error !== null) throw new Error(error)
+    return site
+  })
+  return (await finished).fork()
+}
+
 /** Runs to the end of the move. From there on, the stages need Cilium's operator as an object. */
 export async function moved(site: Site): Promise<Site> {
   const error = await site.type(`${site.runs.length === 0 ? 'run' : 'resume'} --until move`)
