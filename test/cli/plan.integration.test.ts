@@ -1,4 +1,4 @@
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -7,6 +7,7 @@ import { afterAll, describe, expect, test } from 'vitest'
 import type { Plan } from '../../src/engine/model.ts'
 import { readPlanFile } from '../../src/engine/plan-file.ts'
 import { listedSteps } from '../../src/report/plan-summary.ts'
+import { migrateInProcess } from '../support/in-process.ts'
 import { someFacts } from '../support/some-facts.ts'
 
 const main = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url))
@@ -17,11 +18,12 @@ afterAll(() => rmSync(folder, { recursive: true }))
 const facts = join(folder, 'facts.json')
 writeFileSync(facts, JSON.stringify({ ...someFacts(), cluster: 'lab' }))
 
-function plan(...args: string[]): string {
-  return execFileSync(process.execPath, [main, 'plan', '-i', lab, '--facts', facts, ...args], {
-    encoding: 'utf8',
-    stdio: 'pipe',
-  })
+const tryPlan = (...args: string[]) => migrateInProcess(['plan', '-i', lab, '--facts', facts, ...args])
+
+async function plan(...args: string[]): Promise<string> {
+  const { status, stdout, stderr } = await tryPlan(...args)
+  expect(status, stderr).toBe(0)
+  return stdout
 }
 
 async function planAndRun(blocked: object, ...options: string[]) {
@@ -32,64 +34,63 @@ async function planAndRun(blocked: object, ...options: string[]) {
   writeFileSync(file, JSON.stringify({ ...blocked, cluster: 'lab' }))
   // Without the lab's SSH files, which a run would want to see.
   writeFileSync(inventory, readFileSync(lab, 'utf8').replace(/^ssh:\n( .*\n)+/m, ''))
-  const migrate = (...args: string[]) =>
-    spawnSync(process.execPath, [main, ...args, '-i', inventory], { encoding: 'utf8' })
-  const planned = migrate('plan', '--facts', file, '-o', output)
-  const refused = migrate('run', output, '--yes', '--state-dir', stateDir, ...options)
+  const migrate = (...args: string[]) => migrateInProcess([...args, '-i', inventory])
+  const planned = await migrate('plan', '--facts', file, '-o', output)
+  const refused = await migrate('run', output, '--yes', '--state-dir', stateDir, ...options)
   return { planned, saved: (await readPlanFile(output)).plan, refused, stateDir }
 }
 
 describe('planning offline, from a facts file', () => {
   test('-o keeps a plan that can be run, 0600; two plans of the same facts would do the same', async () => {
     const file = join(folder, 'plan.json')
-    const printed: Plan = JSON.parse(plan('--json', '-o', file))
+    const printed: Plan = JSON.parse(await plan('--json', '-o', file))
     const kept = await readPlanFile(file)
     expect(kept.plan).toEqual(printed)
     expect(kept.facts).toEqual(JSON.parse(readFileSync(facts, 'utf8')))
     expect(statSync(file).mode & 0o777).toBe(0o600)
-    const shown = execFileSync(process.execPath, [main, 'plan', '-i', lab, '--show', file, '--json'], {
-      encoding: 'utf8',
-    })
-    expect(JSON.parse(shown)).toEqual(printed)
-    const again: Plan = JSON.parse(plan('--format', 'json'))
+    const shown = await migrateInProcess(['plan', '-i', lab, '--show', file, '--json'])
+    expect([shown.status, JSON.parse(shown.stdout)]).toEqual([0, printed])
+    // In another process, so that the digest owes nothing to the state of this one.
+    const anew = [main, 'plan', '-i', lab, '--facts', facts, '--format', 'json']
+    const again: Plan = JSON.parse(execFileSync(process.execPath, anew, { encoding: 'utf8' }))
     expect(again.id).not.toBe(printed.id)
     expect(again.changesDigest).toBe(printed.changesDigest)
   })
 
-  test('the two orders are two plans; text and Markdown name every step', () => {
-    const staged: Plan = JSON.parse(plan('--json'))
-    const other: Plan = JSON.parse(plan('--json', '--order', 'flannel-first'))
+  test('the two orders are two plans; text and Markdown name every step', async () => {
+    const staged: Plan = JSON.parse(await plan('--json'))
+    const other: Plan = JSON.parse(await plan('--json', '--order', 'flannel-first'))
     expect(other.changesDigest).not.toBe(staged.changesDigest)
-    const text = plan('--verbose')
-    const markdown = plan('--format', 'markdown')
+    const text = await plan('--verbose')
+    const markdown = await plan('--format', 'markdown')
     for (const step of listedSteps(staged)) {
       expect(text).toContain(step.stepId)
       expect(markdown).toContain(`| ${step.phaseTitle} |`)
     }
   })
 
-  test('another runbook makes another plan, and refuses parameters that it does not have', () => {
-    const purge = [main, 'plan', '-i', lab, '--facts', facts, '--runbook', 'kube-router-purge']
-    const blocked = spawnSync(process.execPath, [...purge, '--json'], { encoding: 'utf8' })
+  test('another runbook makes another plan, and refuses parameters that it does not have', async () => {
+    const purge = ['--runbook', 'kube-router-purge']
+    const blocked = await tryPlan(...purge, '--json')
     // On these facts the controller runs.
     expect(blocked.status).toBe(3)
     expect(JSON.parse(blocked.stdout)).toMatchObject({ runbook: 'kube-router-purge', params: {} })
-    const { status, stderr } = spawnSync(process.execPath, [...purge, '--order', 'flannel-first'], { encoding: 'utf8' })
+    const { status, stderr } = await tryPlan(...purge, '--order', 'flannel-first')
     expect(status).toBe(2)
     expect(stderr).toContain('kube-router-purge does not take --order')
-    const change = [main, 'plan', '-i', lab, '--facts', facts, '--runbook', 'routing-mode-change']
-    const modeless = spawnSync(process.execPath, change, { encoding: 'utf8' })
+    const change = ['--runbook', 'routing-mode-change']
+    const modeless = await tryPlan(...change)
     expect(modeless.status).toBe(2)
     expect(modeless.stderr).toContain('routing-mode-change needs a valid --to')
-    const native = spawnSync(process.execPath, [...change, '--to', 'native', '--json'], { encoding: 'utf8' })
+    const native = await tryPlan(...change, '--to', 'native', '--json')
     expect(JSON.parse(native.stdout)).toMatchObject({ runbook: 'routing-mode-change', params: { to: 'native' } })
   })
 
-  test('--compare shows every way, the one in place first, and takes nothing that chooses one', () => {
-    expect(plan('--compare')).toMatch(
+  test('--compare shows every way, the one in place first, and takes nothing that chooses one', async () => {
+    expect(await plan('--compare')).toMatch(
       /^ +k3s-flannel-to-cilium-in-place$.* k3s-flannel-to-cilium staged$.*-live open$.*-live closed$/ms,
     )
-    expect(JSON.parse(plan('--compare', '--json'))).toMatchObject([
+    expect(JSON.parse(await plan('--compare', '--json'))).toMatchObject([
       { runbook: 'k3s-flannel-to-cilium-in-place', open: [], pointsOfNoReturn: [{ from: 'commit' }] },
       {
         runbook: 'k3s-flannel-to-cilium',
@@ -99,8 +100,7 @@ describe('planning offline, from a facts file', () => {
       { params: { policies: 'open' }, pointsOfNoReturn: [{ from: 'flannel-off-flags' }] },
       { params: { policies: 'closed' }, open: [{ from: 'policies-off-servers', to: 'policies-on' }] },
     ])
-    const both = [main, 'plan', '-i', lab, '--facts', facts, '--compare', '--order', 'flannel-first', '-o', 'x']
-    const { status, stderr } = spawnSync(process.execPath, both, { encoding: 'utf8' })
+    const { status, stderr } = await tryPlan('--compare', '--order', 'flannel-first', '-o', 'x')
     expect([status, stderr]).toEqual([2, expect.stringContaining("option '--compare' cannot be used with option")])
   })
 

@@ -1,4 +1,3 @@
-import { spawnSync } from 'node:child_process'
 import {
   chmodSync,
   existsSync,
@@ -11,12 +10,11 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { afterAll, expect, test } from 'vitest'
+import { migrateInProcess } from '../support/in-process.ts'
 import { someFacts } from '../support/some-facts.ts'
 import { expectPrintable } from './support/oracle.ts'
 
-const main = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url))
 const good = readFileSync(new URL('../../inventory/lab.yaml', import.meta.url), 'utf8').replaceAll(
   /\/var\/lib\/cni-migrate-lab\/lab\//g,
   '',
@@ -112,26 +110,25 @@ const calls: [what: string, files: Record<string, string | Buffer>, call: string
 
 const snapshot = (dir: string) => readdirSync(dir, { recursive: true, encoding: 'utf8' }).sort()
 
-test.each(calls)('%s gives one error and exit code 2, and nothing is written or run', (what, files, call, said) => {
-  const dir = join(folder, what.replaceAll(' ', '-'))
-  mkdirSync(dir)
-  for (const [name, text] of Object.entries(files)) {
-    writeFileSync(join(dir, name), text)
-    chmodSync(join(dir, name), 0o600)
-  }
-  for (const name of ['known_hosts', 'id_ed25519']) writeFileSync(join(dir, name), '')
-  const before = snapshot(dir)
-  const { status, stdout, stderr } = spawnSync(process.execPath, [main, ...call, '-i', 'i.yaml'], {
-    cwd: dir,
-    encoding: 'utf8',
-    input: '',
-  })
-  expect(stderr).toMatch(said)
-  expect({ status, stdout }).toEqual({ status: 2, stdout: '' })
-  expectPrintable(stderr)
-  expect(stderr.match(/^error: /gm)).toHaveLength(1)
-  expect(stderr).toMatch(/^ {2}next: /m)
-  expect(stderr).not.toMatch(/^\s+at |a bug in migrate/m)
-  expect(snapshot(dir)).toEqual(before)
-  expect(existsSync(canary)).toBe(false)
-})
+test.each(calls)(
+  '%s gives one error and exit code 2, and nothing is written or run',
+  async (what, files, call, said) => {
+    const dir = join(folder, what.replaceAll(' ', '-'))
+    mkdirSync(dir)
+    for (const [name, text] of Object.entries(files)) {
+      writeFileSync(join(dir, name), text)
+      chmodSync(join(dir, name), 0o600)
+    }
+    for (const name of ['known_hosts', 'id_ed25519']) writeFileSync(join(dir, name), '')
+    const before = snapshot(dir)
+    const { status, stdout, stderr } = await migrateInProcess([...call, '-i', 'i.yaml'], dir)
+    expect(stderr).toMatch(said)
+    expect({ status, stdout }).toEqual({ status: 2, stdout: '' })
+    expectPrintable(stderr)
+    expect(stderr.match(/^error: /gm)).toHaveLength(1)
+    expect(stderr).toMatch(/^ {2}next: /m)
+    expect(stderr).not.toMatch(/^\s+at |a bug in migrate/m)
+    expect(snapshot(dir)).toEqual(before)
+    expect(existsSync(canary)).toBe(false)
+  },
+)
