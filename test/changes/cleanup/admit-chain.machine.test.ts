@@ -29,8 +29,8 @@ test.each(['nft', 'legacy'])('kube-router lets in whom migrate admits, and nobod
 set -e
 echo 1 > /proc/sys/net/ipv4/ip_forward
 mine=$(readlink /proc/self/ns/net)
-unshare --net sleep 60 & other=$!
-unshare --net sleep 60 & pod=$!
+unshare --net sleep 1h & other=$!
+unshare --net sleep 1h & pod=$!
 trap 'kill $other $pod' EXIT
 for one in $other $pod; do while [ "$(readlink /proc/$one/ns/net)" = "$mine" ]; do sleep 0.01; done; done
 ip link add flannel.1 type veth peer name eth0 netns $other
@@ -43,8 +43,14 @@ for address in 10.42.1.0 10.42.1.9; do nsenter --net=/proc/$other/ns/net ip addr
 nsenter --net=/proc/$other/ns/net ip route add default dev eth0
 # Each end answers for every address, as a bridge would.
 for link in flannel.1 cni0; do echo 1 > /proc/sys/net/ipv4/conf/$link/proxy_arp; done
-# By default such an answer waits up to 0.8 s, and an attempt has one second.
+# By default such an answer waits up to 0.8 s.
 for link in flannel.1 cni0; do echo 0 > /proc/sys/net/ipv4/neigh/$link/proxy_delay; done
+# The pod has no listener, so it refuses what reaches it.
+nsenter --net=/proc/$pod/ns/net ip address add 10.42.0.5/32 dev eth0
+nsenter --net=/proc/$pod/ns/net ip route add default dev eth0
+# Every refusal is sent, so each attempt ends by itself.
+ip address add 10.42.0.1/32 dev cni0
+echo 0 > /proc/sys/net/ipv4/icmp_ratemask
 restore() { iptables-${backend}-restore --noflush; }
 restore <<'RULES'
 ${kubeRouter}RULES
@@ -52,7 +58,7 @@ ${kubeRouter}RULES
 refused() {
   iptables-${backend} -Z
   nsenter --net=/proc/$other/ns/net ip route replace 10.42.0.5 dev eth0 src $1
-  nsenter --net=/proc/$other/ns/net timeout 1 bash -c 'exec 3<>/dev/tcp/10.42.0.5/80' 2>/dev/null || true
+  nsenter --net=/proc/$other/ns/net bash -c 'exec 3<>/dev/tcp/10.42.0.5/80' 2>/dev/null || true
   iptables-${backend}-save -c -t filter | sed -n 's/^.\\([0-9]*\\):.*REJECT.*/\\1/p'
 }
 echo "before: $(refused 10.42.1.0)"
@@ -67,6 +73,6 @@ echo "after: $(refused 10.42.1.0)"
     ['unshare', '--net', 'sh'],
   )
   expect(stderr).toBe('')
-  // TCP sends its SYN again after a second, so one attempt can count twice.
+  // TCP may send its SYN again, so one attempt can count more than once.
   expect(stdout).toMatch(/^before: [1-9]\nadmitted: 0\nanother: [1-9]\nafter: [1-9]\n/)
 })
