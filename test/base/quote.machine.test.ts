@@ -20,7 +20,8 @@ describe.each(['sh', 'dash', 'bash'])('in %s', (shell) => {
     await fc.assert(
       fc.property(words, (list) => {
         const line = `for word in ${commandLine(list)}; do printf '%s\\0' "$word"; done`
-        const out = execFileSync(shell, ['-c', line], { encoding: 'utf8' })
+        // With a socket as its input, bash takes itself for a remote shell, and runs the user's ~/.bashrc.
+        const out = execFileSync(shell, ['-c', line], { encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] })
         expect(out).toBe(list.map((word) => `${word}\0`).join(''))
       }),
       { numRuns: 60 },

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import type { Lab } from '../../src/lab/lab.ts'
+import { sampleOrAll } from '../support/all-cases.ts'
 import { type ClusterState, expectState, settledState } from './support/cluster-state.ts'
 import { quietLab, takeDown } from './support/fresh-lab.ts'
 import { kubeconfigOf, onNode } from './support/lab-access.ts'
@@ -56,8 +57,10 @@ test('one server, a kubeconfig or the list of another program is enough for an i
   const address = lab.nodes[0]?.address ?? ''
   const files = await sources(address)
   for (const [file, text] of Object.entries(files)) writeFileSync(join(lab.stateDir, file), text)
+  // test/inventory/init/source.test.ts reads each format.
+  const names = sampleOrAll(['k3s.yaml', 'hosts.ini'], Object.keys(files))
   const tried = new Set<string>()
-  for (const [index, from] of [address, ...Object.keys(files).map((file) => join(lab.stateDir, file))].entries()) {
+  for (const [index, from] of [address, ...names.map((file) => join(lab.stateDir, file))].entries()) {
     const inventory = join(lab.stateDir, `from-${index}/home/inventory.yaml`)
     expect(await asOwner(['init', from, '-i', inventory]), from).toMatchObject({
       code: 0,

@@ -1,4 +1,4 @@
-import { cpSync, globSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { cpSync, globSync, mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -9,7 +9,14 @@ import { nodeFamilies } from '../../src/collect/families.ts'
 import { clusterFamilies } from '../../src/model/facts/facts.ts'
 
 const cwd = fileURLToPath(new URL('../..', import.meta.url))
-beforeAll(() => mustRun(['npm', 'run', 'build'], { cwd }).then(() => {}), 60_000)
+const changedMs = (path: string) => statSync(join(cwd, path), { throwIfNoEntry: false })?.mtimeMs ?? 0
+
+// `npm ci` and `npm pack` build too. The man page is the last file of a build.
+beforeAll(async () => {
+  const sources = globSync(['{src,runbooks,packaging}/**', '{package,package-lock,tsconfig*}.json'], { cwd })
+  if (Math.max(...sources.map(changedMs)) >= changedMs('dist/cni-migrate.1'))
+    await mustRun(['npm', 'run', 'build'], { cwd })
+})
 
 test("the package's types fit the examples, and have every family of facts", async () => {
   const project = mkdtempSync(join(tmpdir(), 'runbook-'))

@@ -54,11 +54,11 @@ describe('in Chromium', () => {
     colorScheme: 'light' | 'dark'
     name: string
   }
-  const looks: Look[] = ['measured', 'bare'].flatMap((name) =>
-    [1440, 390].flatMap((width) =>
-      (['light', 'dark'] as const).map((colorScheme): Look => ({ width, colorScheme, name })),
-    ),
-  )
+  const looks: Look[] = ['measured', 'bare'].flatMap((name): Look[] => [
+    { name, width: 1440, colorScheme: 'light' },
+    { name, width: 390, colorScheme: 'dark' },
+    ...variants<Look>({ name, width: 1440, colorScheme: 'dark' }, { name, width: 390, colorScheme: 'light' }),
+  ])
 
   /** Opened as a file, with everything unfolded; what it asks for or complains of is kept. */
   async function open({ width, colorScheme, name }: Look): Promise<{ page: Page; asked: string[]; said: string[] }> {

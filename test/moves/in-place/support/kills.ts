@@ -1,6 +1,7 @@
 /** Kills the program before each change that it makes, one after the other. */
 import { readFileSync } from 'node:fs'
 import { tell } from '../../../../src/moves/in-place/program.ts'
+import { sampleOrAll } from '../../../support/all-cases.ts'
 import type { TestNode } from './node.ts'
 
 /** A command that runs another, and kills it before the program's change with this number. */
@@ -16,14 +17,17 @@ export const isKilled = (node: TestNode, [name, given = {}], change: number): Pr
     },
   )
 
+/** The sample is 1, 3, 6, 9, and then every sixth. */
+const after = (change: number) => change + sampleOrAll(change === 1 ? 2 : change < 9 ? 3 : 6, 1)
+
 /**
- * Calls `round` with 1, 2, … until it says that nothing was killed any more.
- * @returns the number of kills
+ * Calls `round` with rising numbers from 1, until it says that nothing was killed any more.
+ * @returns the number of the last change before which it has killed
  */
 export async function atEachChange(node: TestNode, round: (change: number) => Promise<boolean>): Promise<number> {
-  for (let change = 1; ; change++) {
+  for (let [last, change] = [0, 1]; ; [last, change] = [change, after(change)]) {
     try {
-      if (!(await round(change))) return change - 1
+      if (!(await round(change))) return last
     } catch (error) {
       error.message = `killed before the last of these:\n${readFileSync(node.path('/run/changes'))}${error.message}`
       throw error
