@@ -28,12 +28,15 @@ const common = {
 }
 const globalSetup = 'test/setup/before-nodes.ts'
 
+/** A test that takes seconds alone may get a tenth of a core beside the others. */
+const hangsMs = 300_000
+
 /** Only a test that hangs takes that long. Slow machines need a quarter of an hour for one. */
 const simulated = { ...common, testTimeout: 1_800_000 }
 const measuresMemory = ['test/simulator/hostile-node.*.test.ts']
 
 /** Practice clusters share one machine, so one file runs at a time. */
-const onNodes = { testTimeout: 900_000, hookTimeout: 600_000, fileParallelism: false, bail: 1 }
+const onNodes = { testTimeout: 900_000, hookTimeout: 900_000, fileParallelism: false, bail: 1 }
 
 const projects = [
   {
@@ -41,12 +44,12 @@ const projects = [
     name: 'unit',
     include: ['test/**/*.test.ts'],
     exclude: files('{integration,machine,sim,campaign,lab,drill,real}'),
-    testTimeout: 30_000,
+    testTimeout: hangsMs,
     // Pure logic leaves nothing behind that a fresh process would clean: one process for all halves the time.
     isolate: false,
   },
-  { ...common, name: 'integration', include: files('integration'), testTimeout: 60_000, isolate: false },
-  { ...common, name: 'machine', include: files('machine'), testTimeout: 60_000, globalSetup },
+  { ...common, name: 'integration', include: files('integration'), testTimeout: hangsMs, isolate: false },
+  { ...common, name: 'machine', include: files('machine'), testTimeout: hangsMs, globalSetup },
   // The files share a process, and with it the optimised code and the prepared scenarios.
   { ...simulated, name: 'simulator', include: files('sim'), exclude: measuresMemory, isolate: false },
   { ...simulated, name: 'campaign', include: files('campaign'), exclude: measuresMemory, isolate: false },

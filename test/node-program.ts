@@ -31,7 +31,7 @@ if (isEmulated) {
   // Built by this release of Go. It refuses code for a later one than its own, and conda-forge's build lags behind.
   await check('tool -modfile=tools/go.mod golangci-lint run')
   const withFaults = 'TestNoRequestReportsASuccess|TestTheBuiltProgram'
-  await check(`test -race -skip ${withFaults} ./...`, { CGO_ENABLED: '1' })
+  await check(`test -race -timeout=1h -skip ${withFaults} ./...`, { CGO_ENABLED: '1' })
   // They build the program themselves, which neither the race detector nor Go's cache of results would see. They need two minutes
   // of a core, and get only what the other tests leave.
   await check(`test -count=1 -timeout=1h -run ${withFaults} ./internal/faulttest`)

@@ -22,7 +22,7 @@ test.each(readdirSync(`${root}.github/workflows`))(
 
 test('each test file is run by .ci/run or by a workflow', () => {
   const { scripts } = JSON.parse(read('package.json'))
-  expect(read('.ci/run')).toMatch(/^npm cit\nnpm run test:nodes -- --yes$/m)
+  expect(read('.ci/run')).toMatch(/ npm ci;.* npm test &\n.* npm run test:nodes -- --yes /s)
   expect(scripts).toMatchObject({ test: 'node test/anywhere.ts', 'test:nodes': 'node test/with-nodes.ts' })
   const weekly: string = jobsOf('drills.yml').standin.steps.at(-1).run
 

@@ -32,8 +32,7 @@ test('two long texts that share nothing are shown as replaced', () => {
   const after = Array.from({ length: 20_000 }, (_, n) => `new ${n}`).join('\n')
   const { added, removed } = unifiedDiff({ subject: 'x', before, after })
   expect([added, removed]).toEqual([20_000, 20_000])
-  // Seconds of computing: on a busy machine many times that.
-}, 120_000)
+})
 
 test.each([
   ['appears', null, 'long'],

@@ -1,5 +1,7 @@
 /** Vitest runs this before any test with nodes, also when one file is run by hand. It installs no package. */
+import type { TestProject } from 'vitest/node'
 import { InputError } from '../../src/base/errors.ts'
+import { ensureRootfs } from '../../src/lab/rootfs.ts'
 import { buildProgram } from '../support/program.ts'
 import { buildWithRaceDetector } from '../support/race-detector.ts'
 import { neededChanges } from './needs.ts'
@@ -15,9 +17,8 @@ async function requirePrepared(): Promise<void> {
     })
 }
 
-export default async function setup(): Promise<void> {
+export default async function setup({ name }: TestProject): Promise<void> {
   await requirePrepared().catch(exitWithReason)
   // Here, because no test's time limit has room for a build.
-  await buildProgram()
-  await buildWithRaceDetector()
+  await Promise.all([buildProgram(), name === 'machine' ? buildWithRaceDetector() : ensureRootfs(console.log)])
 }

@@ -6,7 +6,7 @@ import type { Site } from './owner/site.ts'
 import { flannelSite } from './sick/sites.ts'
 
 const moved = flannelSite(1, false)
-beforeAll(async () => expect(await moved.type('run')).toBeNull(), 120_000)
+beforeAll(async () => expect(await moved.type('run')).toBeNull())
 
 async function configure(site: Site, valuesContent: string, failurePolicy = 'reinstall') {
   const metadata = { name: 'cilium', namespace: 'kube-system' }
