@@ -135,6 +135,6 @@ export const coreProofs = (record: Recorded, version: string): Proof[] =>
       ...proofOn(builds),
       servers: 3,
       network: [],
-      stages: ['move', 'services', 'settings', 'hubble'],
+      stages: ['move', 'services', 'settings', 'hubble', 'envoy'],
       forms: [],
     }))

@@ -11,7 +11,7 @@ import { yamlText } from '../../../src/base/yaml-text.ts'
 import { readPlanFile } from '../../../src/engine/plan-file.ts'
 import type { Lab } from '../../../src/lab/lab.ts'
 import type { Operator } from '../../lab/support/default-k3s/operator.ts'
-import { editInventory } from '../../lab/support/edit-inventory.ts'
+import { accept, editInventory } from '../../lab/support/edit-inventory.ts'
 import { onNode } from '../../lab/support/lab-access.ts'
 import type { Scene } from '../tell.ts'
 import { watched } from './watched.ts'
@@ -30,6 +30,8 @@ const usual = {
 export function writeValues(operator: Operator, more: object = {}): void {
   writeFileSync(join(operator.home, 'values.yaml'), yamlText({ ...usual, ...more }))
   editInventory(operator, (inventory) => inventory.setIn(['cilium', 'valuesFile'], './values.yaml'))
+  // The comparison of pairs calls that NodePort from a pod.
+  accept(operator, 'node-port-callers:ranges/from-lan')
 }
 
 export async function applyUsualValues({ lab, operator }: Scene): Promise<void> {
