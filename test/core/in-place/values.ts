@@ -30,8 +30,8 @@ const usual = {
 export function writeValues(operator: Operator, more: object = {}): void {
   writeFileSync(join(operator.home, 'values.yaml'), yamlText({ ...usual, ...more }))
   editInventory(operator, (inventory) => inventory.setIn(['cilium', 'valuesFile'], './values.yaml'))
-  // The comparison of pairs calls that NodePort from a pod.
-  accept(operator, 'node-port-callers:ranges/from-lan')
+  // Without kube-proxy, a pod or a node that calls this NodePort no longer comes from the LAN, which its policy admits.
+  accept(operator, 'node-port-callers:ranges/from-lan', 'nodes -> ranges/from-lan:30880/tcp')
 }
 
 export async function applyUsualValues({ lab, operator }: Scene): Promise<void> {
