@@ -199,6 +199,9 @@ const toBlock = (cidr: string) =>
   policy({ policyTypes: ['Egress'], egress: [{ to: [{ ipBlock: { cidr } }], ports: [{ port: 9100 }] }] })
 const podName = { 'statefulset.kubernetes.io/pod-name': 'db-0' }
 const withoutMode = cilium({ values: { policyCIDRMatchMode: [] } })
+const acceptsHanging: Spoil = (_, inventory) => {
+  inventory.accept = [...(inventory.accept ?? []), 'node-connections-hang:shop/p']
+}
 const withoutFaults = cilium({ version: '1.19.6' })
 
 const ofPolicies: Case[] = (
@@ -206,7 +209,13 @@ const ofPolicies: Case[] = (
     ['egress to everything', 'policies-same', toBlock('0.0.0.0/0'), /IPv4/],
     ['egress to one node, without a mode', 'policies-same', both(toBlock('192.168.77.14/32'), withoutMode)],
     ['egress to all nodes, by IPv4 alone', 'policies-same', toBlock('192.168.77.0/24'), dual],
-    ["ingress from one node's tunnel", 'policies-same', fromBlock('10.42.2.0/32'), tunnel],
+    ["ingress from one node's tunnel", 'policies-same', both(fromBlock('10.42.2.0/32'), acceptsHanging), tunnel],
+    [
+      "ingress from one node's tunnel and gateway",
+      'node-connections-kept',
+      both(fromBlock('10.42.2.0/31'), cilium({ version: '1.20.6' })),
+      /vxlan, IPv4/,
+    ],
     [
       "ingress from one node's own address, without a mode",
       'policies-same',
@@ -299,6 +308,8 @@ const problems = (facts: Facts, inventory: Inventory) =>
       level !== 'fine' &&
       // The line about a fault that nothing here sets off.
       !(id === 'cilium-known-faults' && fix === undefined) &&
+      // The line about a harm that the case accepts.
+      !(id === 'node-connections-kept' && level !== 'blocks') &&
       !['values-chart', 'tunnel-new', 'wireguard-tested'].includes(id) &&
       !notices.test(`${level} ${id}`) &&
       !(id === 'own-rules-accept' && kind === 'note'),
