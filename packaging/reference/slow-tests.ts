@@ -82,7 +82,7 @@ export function otherTests(record: Recorded, version: string): string {
   const headings = {
     now: 'These have passed on this release:',
     failed: 'These **failed** when they last ran:',
-    'not run': 'These have never run:',
+    'not run': 'These have no recorded run:',
     earlier: 'These have passed only on an earlier release:',
   }
   const groups = Object.groupBy(others, ({ name }) => {

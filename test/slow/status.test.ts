@@ -76,6 +76,6 @@ test('the other tests are listed by whether this release has passed them', () =>
     'have passed on this release',
     'have passed only on an earlier release',
     '**failed** when they last ran',
-    'have never run',
+    'have no recorded run',
   ])
 })
