@@ -28,6 +28,8 @@ interface Told {
   failed: string[]
   /** The parts without a whole pass on the product code that the core last ran on. */
   due: string[]
+  /** All its parts have passed on one product code. */
+  isWhole: boolean
   tookMs: number
 }
 
@@ -49,6 +51,7 @@ function storiesTold(record: Recorded, version: string): Told[] {
         builds: newest.builds,
         failed: namesOf(parts.filter(({ run }) => run?.result === 'failed')),
         due: namesOf(parts.filter(({ run }) => !run || !isWholePass(run) || run.code !== newest.code)),
+        isWhole: parts.every(({ run }) => run && isWholePass(run) && run.code === parts[0]?.run?.code),
         tookMs: parts.reduce((sum, { run }) => sum + (run?.tookMs ?? 0), 0),
       }
     })
@@ -58,16 +61,17 @@ function storiesTold(record: Recorded, version: string): Told[] {
 export function coreTable(record: Recorded, version: string): string {
   const told = storiesTold(record, version)
   if (told.length === 0) return `\`migrate\` ${minorOf(version)} has not run the core.\n`
-  const resultOf = ({ failed, due }: Told): string => {
+  const resultOf = ({ failed, due, isWhole }: Told): string => {
     if (failed.length > 0) return `**failed** in ${failed.map(code).join(', ')}`
-    return due.length > 0 ? `lacks a pass of ${due.map(code).join(', ')}` : 'passed'
+    if (!isWhole) return `lacks a pass of ${due.map(code).join(', ')}`
+    return due.length > 0 ? 'passed only before the last change of the code' : 'passed'
   }
   const rows = told.map((one) => [
     stories[one.story].title,
     buildName(one.builds.k3s),
     buildName(one.builds.cilium),
     resultOf(one),
-    one.due.length === 0 ? minutes(one.tookMs) : '',
+    one.isWhole ? minutes(one.tookMs) : '',
   ])
   return table([`the core, with \`migrate\` ${minorOf(version)}`, 'K3s', 'Cilium', 'result', 'minutes'], rows)
 }

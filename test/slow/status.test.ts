@@ -54,7 +54,10 @@ describe('the core', () => {
     })
     expect(results(repeated('now'))).toEqual(['move 1.37.4 passed 13.0', 'other 1.37.4 passed 6.0'])
     expect(slowTestTable(repeated('now'))).toContain(`| \`${commit}\` | passed | 0.30.0 | 1.0 | 2 | 1 |`)
-    expect(results(repeated('mended')).filter((one) => one.includes('passed'))).toEqual([])
+    expect(results(repeated('mended'))).toEqual([
+      expect.stringMatching(/^move 1.37.4 lacks a pass of `cluster`, .*`switch-back`, `usual-values`/),
+      'other 1.37.4 passed only before the last change of the code 6.0',
+    ])
   })
 
   test('has a result for each pair of builds, and a plan names the nearer pass', () => {
