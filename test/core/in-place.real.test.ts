@@ -87,7 +87,6 @@ async function watchedWithoutVictim(lab: Lab, work: () => Promise<unknown>, judg
 async function bootVictim(lab: Lab): Promise<void> {
   await power(lab.name, victim, 'on')
   await expect.poll(() => onNode(lab, victim, 'systemctl is-active k3s || :'), polling).toBe('active\n')
-  await everyNodeReady(lab, 's1')
 }
 
 async function cutOffAtSwitch({ lab, operator }: Scene): Promise<void> {
@@ -113,6 +112,7 @@ async function rollBackWithoutVictim({ lab, operator }: Scene): Promise<string> 
   await power(lab.name, victim, 'off')
   const said = await operator.ends(exitCodes.stopped, ['rollback', '--to', 'flannel', '--yes'])
   expect.soft(said).toMatch(/\ns1 +flannel +running +yes .*\ns2 +unknown .*\ns3 +flannel +running +yes .*\n$/)
+  // It has no pod network now, so it is not Ready before the next rollback.
   await bootVictim(lab)
   return `${said}${await operator.must('rollback', '--to', 'flannel', '--yes')}`
 }
@@ -160,6 +160,7 @@ tell('in-place', {
       await watchedWithoutVictim(lab, async () => {
         await power(lab.name, victim, 'off')
         await bootVictim(lab)
+        await everyNodeReady(lab, 's1')
         await expect.poll(() => hasDns(lab, space, `newcomer-${victim}`), polling).toBe(true)
       })
       expect(networks(lab)).toEqual(['cilium', 'cilium', 'cilium'])
