@@ -10,6 +10,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { servePage } from '../../../src/cli/page-server.ts'
 import { livePage, liveSections } from '../../../src/report/html/live-page.ts'
 import { reportPage } from '../../../src/report/html/page.ts'
+import { variants } from '../../support/all-cases.ts'
 import { launchChromium } from '../../support/chromium.ts'
 import { measuredRun, oneServerRun, recordedRun } from './report-fixture.ts'
 
